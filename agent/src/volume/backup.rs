@@ -10,7 +10,7 @@ use agent_engine::storage::restic::{NewBackup, Repository};
 use agent_engine::volume::Stored;
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1::volume_report::Kind;
-use proto::v1::{AssignedBackup, VolumeReport};
+use proto::v1::{AssignedBackup, VolumeAssignment, VolumeReport};
 use tokio::io::AsyncReadExt;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -60,6 +60,11 @@ impl Part {
     async fn delete_snapshot(&self) -> Result<(), Error> {
         self.stored.image.delete_subvolumes(&[self.snapshot_parent().join("data")]).await
     }
+}
+
+fn backup_report(assigned: &VolumeAssignment) -> Option<VolumeReport> {
+    let repository = assigned.backup.as_ref()?.repository.clone();
+    Some(VolumeReport { repository, ..report(assigned, Kind::BackedUp) })
 }
 
 impl ClusterVolumes {
@@ -113,8 +118,7 @@ impl ClusterVolumes {
         let is_coordinated = coordinator.is_some();
         let assigned: Vec<_> = held.iter().map(|(assigned, _)| assigned.as_ref()).collect();
         let outcome = self.using_all(&assigned, self.run_backup(&held, coordinator)).await;
-        let mut reports: Vec<VolumeReport> =
-            assigned.iter().filter(|it| it.backup.is_some()).map(|it| report(it, Kind::BackedUp)).collect();
+        let mut reports: Vec<VolumeReport> = assigned.iter().copied().filter_map(backup_report).collect();
         match &outcome {
             Ok(parts) => {
                 reports.iter_mut().zip(parts).for_each(|(report, part)| report.snapshot.clone_from(&part.id));

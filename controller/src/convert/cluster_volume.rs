@@ -15,6 +15,7 @@ const MAX_REPORTS: usize = 1000;
 /// The most characters of an error that are kept.
 const MAX_ERROR_CHARS: usize = 800;
 const MAX_NAME_BYTES: usize = 200;
+const MAX_REPOSITORY_BYTES: usize = 8192;
 /// Without `max-loss`, a copy is behind when it has missed three updates, and is older than this.
 const MIN_BEHIND: Duration = Duration::from_secs(60);
 
@@ -238,11 +239,16 @@ fn backup(state: &State, volume: &ClusterVolume, wanted: &Backup) -> v1::Assigne
 /// # Errors
 /// When it is more than the log should carry.
 pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport>, SpecError> {
-    let is_long = |report: &v1::VolumeReport| report.name.len().max(report.snapshot.len()) > MAX_NAME_BYTES;
+    let is_long = |report: &v1::VolumeReport| {
+        report.name.len().max(report.snapshot.len()) > MAX_NAME_BYTES
+            || report.repository.len() > MAX_REPOSITORY_BYTES
+    };
     if reports.len() > MAX_REPORTS || reports.iter().any(is_long) {
         return Err(super::broken(
             "reports",
-            format!("at most {MAX_REPORTS}, with names of {MAX_NAME_BYTES} bytes"),
+            format!(
+                "at most {MAX_REPORTS}, with names of {MAX_NAME_BYTES} bytes and repositories of {MAX_REPOSITORY_BYTES}"
+            ),
         ));
     }
     let read = |report: v1::VolumeReport| {
@@ -259,6 +265,7 @@ pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport
             error,
             labels,
             is_elsewhere,
+            repository,
             ..
         } = report;
         let news = match kind {
@@ -273,7 +280,7 @@ pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport
             Kind::Synced => VolumeNews::Synced { attempt, snapshot },
             Kind::Interrupted => VolumeNews::Interrupted { attempt },
             Kind::MoveFailed => VolumeNews::MoveFailed { attempt },
-            Kind::BackedUp => VolumeNews::BackedUp { id: snapshot },
+            Kind::BackedUp => VolumeNews::BackedUp { id: snapshot, repository },
             Kind::Empty | Kind::NotEmpty => VolumeNews::Checked { is_empty: kind == Kind::Empty },
         };
         Ok(VolumeReport { name, id, epoch, news, error: error.chars().take(MAX_ERROR_CHARS).collect() })

@@ -85,7 +85,7 @@ pub(crate) fn sets(state: &State) -> Vec<Vec<String>> {
 /// Saves all that it can, and fails if that is not everything. The caller holds `Context::backup_lock`.
 pub(crate) async fn back_up(context: &Context) -> Result<Vec<v1::VolumeBackup>, ApiError> {
     let state = context.store.state();
-    policy(&state)?;
+    let to = policy(&state)?.backup.to.clone();
     if !is_settled(&state) {
         return Err(refused("the cluster is being restored; see `ctl status`"));
     }
@@ -94,6 +94,9 @@ pub(crate) async fn back_up(context: &Context) -> Result<Vec<v1::VolumeBackup>, 
     let backups = save_volumes(context, &mut errors).await;
     // From here on one State counts, so that it names no image which came too late for the archives.
     let state = context.store.state();
+    if policy(&state)?.backup.to != to {
+        return Err(refused("the destination was changed during the backup; run `ctl backup create` again"));
+    }
     let mut lacking = Vec::new();
     let archives = save_images(context, &state, &mut lacking).await;
     // The last complete archives, which stand first, may have what these lack.
@@ -103,7 +106,7 @@ pub(crate) async fn back_up(context: &Context) -> Result<Vec<v1::VolumeBackup>, 
         earlier.take(state.nodes().count()).chain(archives.iter().map(|(_, id)| id)).cloned().collect();
     errors.extend(lacking.iter().map(|error| format!("images: {error}")));
     let mut made =
-        ClusterBackup { at, images, error: errors.join("; ").chars().take(MAX_ERROR_CHARS).collect() };
+        ClusterBackup { at, to, images, error: errors.join("; ").chars().take(MAX_ERROR_CHARS).collect() };
     match save_state(context, state.clone(), &made).await {
         Ok(()) if lacking.is_empty() => expire_images(context, &state, &archives).await,
         Ok(()) => {}
@@ -262,8 +265,11 @@ mod tests {
                 since: Timestamp(0),
                 keep_all_until: None,
             };
-            let last =
-                ClusterBackup { at: Timestamp(14 * HOUR), images: Vec::new(), error: error.to_owned() };
+            let last = ClusterBackup {
+                at: Timestamp(14 * HOUR),
+                error: error.to_owned(),
+                ..ClusterBackup::default()
+            };
             due(&policy, Some(&last)).unwrap().0 / HOUR
         };
         assert_eq!([hour(1, None, ""), hour(1, None, "failed")], [38, 15]);

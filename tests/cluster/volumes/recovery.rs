@@ -173,3 +173,38 @@ secrets: {{keys: {{file: keys}}}}", app.root().display()));
         assert!(rows == files || rows == files + 1, "{rows} rows for {files} files");
     });
 }
+
+#[test]
+fn a_backup_does_not_count_for_a_destination_that_was_set_while_it_ran() {
+    on_nodes(1, |app| {
+        let root = app.root().display();
+        app.write("keys", "RESTIC_PASSWORD=open-sesame");
+        // The hook of one volume holds up the backup of the whole stack.
+        app.deploy(&format!("
+services: {{db: {{<<: *task, volumes: ['data:/data', 'slow:/slow']}}}}
+volumes:
+  data:
+  slow: {{x-backup: {{to: {root}/own, secret: keys, before: 'touch /begun; until test -e /go; do sleep 0.1; done'}}}}
+secrets: {{keys: {{file: keys}}}}"));
+        app.add_row("monday");
+        let enable = |folder| app.ctl(&format!("backup enable {root}/{folder} --secret-file keys"));
+        enable("old");
+        let mut create = app.command("backup create");
+        let running = std::thread::spawn(move || programs::output(&mut create));
+        app.laptop.wait_for_success("exec app_db.1 test -e /begun");
+        enable("new");
+        app.sh("app_db.1", "touch /go");
+        let output = running.join().expect("ctl ends");
+        assert!(programs::said(&output).contains("the destination was changed"), "{output:?}");
+        let backup_at = |name| app.volume(name)["cluster"]["backup_at"].clone();
+        assert!(backup_at("app_slow").is_string());
+        assert!(backup_at("app_data").is_null());
+        assert!(app.laptop.json(&["backup", "status"])["last_backup_at"].is_null());
+
+        app.ctl("backup create");
+        assert!(backup_at("app_data").is_string());
+        app.add_row("tuesday");
+        app.ctl("volume restore app_data");
+        assert_eq!(app.rows(), "monday");
+    });
+}

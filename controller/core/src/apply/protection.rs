@@ -54,8 +54,8 @@ pub(super) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
         ProtectionChange::SetPolicy(policy) => set_policy(&mut next, policy.clone(), at),
         ProtectionChange::BackedUp(backup) => {
             let protection = next.protection_mut();
-            protection.last_backup = Some(backup.clone());
-            if let Some(policy) = &mut protection.policy {
+            if let Some(policy) = protection.policy.as_mut().filter(|policy| policy.backup.to == backup.to) {
+                protection.last_backup = Some(backup.clone());
                 policy.keep_all_until.take_if(|until| *until <= at);
             }
         }

@@ -241,6 +241,9 @@ pub enum VolumeNews {
     BackedUp {
         /// restic's ID of it.
         id: String,
+        /// Where; empty from agents before generation 13.
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        repository: String,
     },
     /// The holder has looked for data in it.
     Checked {

@@ -127,7 +127,7 @@ fn volume_change(state: &State, old: &ClusterVolume, new: &ClusterVolume) -> Vec
     if let Some(failure) = new.move_failure.as_ref().filter(|_| old.move_failure != new.move_failure) {
         records.push(volume(new, "fail", "was not moved").warning(&failure.reason));
     }
-    if old.last_backup != new.last_backup {
+    if new.last_backup.is_some() && old.last_backup != new.last_backup {
         records.push(volume(new, "backup", "was backed up"));
     }
     if old.backup_error.is_empty() && !new.backup_error.is_empty() {

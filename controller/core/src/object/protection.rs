@@ -97,6 +97,8 @@ pub struct BackupPolicy {
 pub struct ClusterBackup {
     /// When it began.
     pub at: Timestamp,
+    /// The destination at that time. It counts for no other.
+    pub to: String,
     /// restic's IDs of the archives with its images.
     pub images: Vec<String>,
     /// What it lacks, and why.

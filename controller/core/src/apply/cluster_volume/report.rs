@@ -7,6 +7,7 @@ use crate::{
     command::{VolumeNews, VolumeReport},
     ids::NodeId,
     object::cluster_volume::{ClusterVolume, LastBackup, VolumeCopy},
+    protection,
     refusal::Refusal,
     state::State,
     time::Timestamp,
@@ -18,7 +19,7 @@ const AGE_TOLERANCE: Duration = Duration::from_secs(1);
 pub(super) fn apply(state: &mut State, node: NodeId, reports: &[VolumeReport], at: Timestamp) {
     for report in reports {
         let Some(known) = state.cluster_volumes.get(&report.name).cloned() else { continue };
-        if known.id != report.id || known.epoch != report.epoch {
+        if known.id != report.id || known.epoch != report.epoch || is_stale_backup(state, &known, report) {
             continue;
         }
         if report.news == VolumeNews::Missing && known.holder == Some(node) {
@@ -39,6 +40,13 @@ pub(super) fn apply(state: &mut State, node: NodeId, reports: &[VolumeReport], a
     }
 }
 
+/// Whether the volume got another destination while this backup ran, so that a restore would not find it.
+fn is_stale_backup(state: &State, volume: &ClusterVolume, report: &VolumeReport) -> bool {
+    let VolumeNews::BackedUp { repository, .. } = &report.news else { return false };
+    let current = protection::backup_of(state, volume).map(|backup| backup.repository(&volume.name));
+    state.records_disks() && !repository.is_empty() && current.as_ref() != Some(repository)
+}
+
 fn of_holder(volume: &mut ClusterVolume, report: &VolumeReport, at: Timestamp) {
     match report.news {
         VolumeNews::Held { revision } => {
@@ -56,7 +64,7 @@ fn of_holder(volume: &mut ClusterVolume, report: &VolumeReport, at: Timestamp) {
             volume.is_elsewhere = is_elsewhere;
         }
         VolumeNews::Checked { is_empty } => volume.is_empty = is_empty && !volume.empty_check.is_zero(),
-        VolumeNews::BackedUp { ref id } => {
+        VolumeNews::BackedUp { ref id, .. } => {
             volume.backup_error.clone_from(&report.error);
             if report.error.is_empty() {
                 volume.last_backup = volume.holder.map(|node| LastBackup { id: id.clone(), node, at });
