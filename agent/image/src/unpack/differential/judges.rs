@@ -104,17 +104,14 @@ impl Row {
         views
     }
 
-    /// It ends at the first thing that it does not know, and begins again behind it.
+    /// It ends at the first thing that it does not know, not always with an error, and begins again behind it.
     pub(super) fn by_busybox(&self) -> Vec<View> {
         let mut views = vec![View::default(); self.begins.len()];
         let mut next = 0;
         while let Some(begin) = self.begins.get(next) {
-            let (said, is_whole) = ask("busybox", &["tar", "-tvf-"], &self.file, *begin);
+            let (said, succeeded) = ask("busybox", &["tar", "-tvf-"], &self.file, *begin);
             let last = apart(&said, busybox_line, &mut views).unwrap_or(next);
-            if is_whole {
-                break;
-            }
-            views[last].gave_up = true;
+            views[last].gave_up = !succeeded;
             next = last + 1;
         }
         views
