@@ -87,7 +87,14 @@ pub(crate) async fn inspect(
     if !wanted.is_none_or(is_in) {
         return Err(ApiError::NoSuchNetwork(name));
     }
-    Ok(Json(to_json(&network, &network.endpoints)))
+    let mut shown = to_json(&network, &network.endpoints);
+    // kind and minikube give their own networks this MTU.
+    if network.spec.name == "bridge"
+        && let Some(mtu) = engine.host_network().default_mtu().await
+    {
+        shown["Options"]["com.docker.network.driver.mtu"] = mtu.to_string().into();
+    }
+    Ok(Json(shown))
 }
 
 /// A network of this host or of the cluster. Both may have one of that name.

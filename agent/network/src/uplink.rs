@@ -28,6 +28,13 @@ const MAX_MTU: u32 = 65_535;
 /// What was found last, and when.
 pub(super) type Uplink = tokio::sync::Mutex<Option<(Instant, Option<u32>)>>;
 
+impl crate::Network {
+    /// The MTU of containers on bridges that name none; `None` for a host without a default route.
+    pub async fn default_mtu(&self) -> Option<u32> {
+        self.inner.links.mtu().await
+    }
+}
+
 impl Links {
     /// Bytes of the largest packet that the way out takes; `None` for a host that has none.
     pub(super) async fn mtu(&self) -> Option<u32> {

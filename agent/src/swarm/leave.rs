@@ -108,7 +108,9 @@ impl Shared {
         }
         let ids: Vec<_> = remaining().map(|container| container.id.clone()).collect();
         for id in ids {
-            if let Err(error) = engine.remove(&id, true).await {
+            if let Err(error) = engine.remove(&id, true).await
+                && !matches!(error, agent_engine::EngineError::NoSuchContainer(_))
+            {
                 warn!(container = id, error = describe(&error), "cannot remove the container of a task");
             }
         }

@@ -112,7 +112,9 @@ pub(super) fn of(
         .into_iter()
         .map(|(name, endpoint)| (network_name(&name).to_owned(), endpoint));
     let mut endpoints: Vec<(String, Endpoint)> = named.by_ref().collect();
-    if !endpoints.iter().any(|(name, _)| name == first) {
+    // The default bridge gives way to networks that the client names.
+    let is_replaced = first == "bridge" && !endpoints.is_empty();
+    if !is_replaced && !endpoints.iter().any(|(name, _)| name == first) {
         endpoints.push((first.to_owned(), Endpoint::default()));
     }
     endpoints.sort_by(|one, other| (one.0 != first, &one.0).cmp(&(other.0 != first, &other.0)));

@@ -10,7 +10,6 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
-use agent_runtime::capabilities::CapSet;
 use agent_runtime::container::{ContainerSpec, ExecSpec, SeccompPolicy};
 use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
@@ -295,7 +294,7 @@ impl Execs {
         if !config.user.is_empty() {
             become_user(&mut process, &identity);
         }
-        fill(&mut process, config);
+        fill(&mut process, config, record.config.isolation.own_users());
         let size = config.window.unwrap_or(WindowSize { rows: 24, columns: 80 });
         let profile = container.oci.linux().as_ref().and_then(|linux| linux.seccomp().clone());
         let spec = ExecSpec {
@@ -424,7 +423,7 @@ fn become_user(process: &mut Process, identity: &user::Identity) {
     process.set_env(Some(spec::merge_environment(&[process.env().as_deref().unwrap_or_default(), &home])));
 }
 
-fn fill(process: &mut Process, config: &ExecConfig) {
+fn fill(process: &mut Process, config: &ExecConfig, own_users: bool) {
     let term: &[String] = if config.terminal { &["TERM=xterm".to_owned()] } else { &[] };
     let inherited = process.env().clone().unwrap_or_default();
     process.set_env(Some(spec::merge_environment(&[term, &inherited, &config.env])));
@@ -434,7 +433,7 @@ fn fill(process: &mut Process, config: &ExecConfig) {
         process.set_cwd(config.working_dir.clone().into());
     }
     if config.privileged {
-        let all = CapSet::ALL.to_oci();
+        let all = super::isolation::confinement::all(own_users);
         let mut capabilities = LinuxCapabilities::default();
         capabilities
             .set_bounding(Some(all.clone()))

@@ -14,7 +14,7 @@ use super::ContainerConfig;
 use crate::EngineError;
 
 pub(crate) mod cdi;
-mod confinement;
+pub(super) mod confinement;
 mod cpuset;
 mod devices;
 mod namespaces;

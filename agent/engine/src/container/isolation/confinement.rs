@@ -14,7 +14,7 @@ use crate::EngineError;
 
 /// What `ALL` means: every capability there is in a user namespace of the container's own; with the host's users
 /// those that this host gives out, as in Docker.
-fn all(own_users: bool) -> HashSet<Capability> {
+pub(crate) fn all(own_users: bool) -> HashSet<Capability> {
     let known = CapSet::ALL.to_string();
     let known = known.split(',').filter_map(|name| name.parse().ok());
     match own_users {
