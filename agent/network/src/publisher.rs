@@ -119,6 +119,12 @@ impl Publisher {
     /// Makes the rules know exactly these networks of the cluster.
     pub fn set_overlays(&mut self, networks: &[OverlayRules]) -> Result<(), NetworkError> {
         self.filter.set_overlays(networks)?;
+        if self.overlays.is_empty()
+            && !networks.is_empty()
+            && let Err(error) = crate::sysctl::keep_half_closed_connections()
+        {
+            tracing::warn!(?error, "half-closed connections to services may break after a minute of silence");
+        }
         self.overlays = networks.iter().flat_map(|network| network.subnets.iter().copied()).collect();
         Ok(())
     }

@@ -29,6 +29,10 @@ static PLACES: [Semaphore; 2] = [const { Semaphore::const_new(1024) }; 2];
 /// A container that does not answer is on this host, or on a node near by.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// With the kernel's nine probes, a peer that has vanished is dropped within two minutes.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(6);
+
 /// Whose network the targets of a relay are in. With root both are the same.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Side {
@@ -152,7 +156,12 @@ async fn carry(mut client: TcpStream, destinations: &Destinations) -> std::io::R
     let Ok(Ok(mut target)) = timeout(TIMEOUT, socket.connect(target)).await else {
         return client.set_zero_linger();
     };
-    client.set_nodelay(true)?;
-    target.set_nodelay(true)?;
+    for stream in [&client, &target] {
+        stream.set_nodelay(true)?;
+        // The relay answers the keepalive probes of each end, so it has to notice by itself that the other one is gone.
+        sockopt::set_socket_keepalive(stream, true)?;
+        sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
+        sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
+    }
     copy_bidirectional(&mut client, &mut target).await.map(drop)
 }

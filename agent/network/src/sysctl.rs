@@ -54,6 +54,18 @@ pub(super) fn ensure(name: &str, value: &str) -> Result<(), NetworkError> {
     if current.is_ok_and(|current| current.trim() == value) { Ok(()) } else { set(name, value) }
 }
 
+/// Tracks half-closed connections for as long as open ones, instead of a minute: a connection to a service's virtual address
+/// breaks when its conntrack entry expires.
+pub(super) fn keep_half_closed_connections() -> Result<(), NetworkError> {
+    let path = path("net/netfilter/nf_conntrack_tcp_timeout_established");
+    let seconds = std::fs::read_to_string(&path).map_err(|source| NetworkError::File {
+        action: "read",
+        path,
+        source,
+    })?;
+    ensure("net/netfilter/nf_conntrack_tcp_timeout_close_wait", seconds.trim())
+}
+
 /// Whether this host has bridges give their packets of IPv6 to the packet filter.
 pub(super) fn bridges_filter_ipv6() -> bool {
     std::fs::read_to_string(path("net/bridge/bridge-nf-call-ip6tables")).is_ok_and(|text| text.trim() != "0")
