@@ -13,6 +13,7 @@ pub mod container;
 pub mod fetch;
 mod file;
 mod generic;
+pub(crate) mod login;
 mod names;
 mod probe;
 mod stack;

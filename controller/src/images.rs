@@ -144,6 +144,7 @@ async fn follow_group(context: &Context, services: &[Arc<Service>]) -> Result<()
     }
     let Some(Update { service, spec, digest }) = updates.first().cloned() else { return Ok(()) };
     let stack = context.store.state().stack_of(&spec.container).map(|stack| stack.name.clone());
+    let is_deploy = stack.is_some();
     let command = match stack {
         Some(stack) => Box::pin(api::deploy(context, stack, &updates)).await?,
         None => {
@@ -160,7 +161,12 @@ async fn follow_group(context: &Context, services: &[Arc<Service>]) -> Result<()
     };
     let Some(command) = command else { return Ok(()) };
     propose(command).await?;
-    for Update { spec, digest, .. } in updates {
+    for update in updates {
+        // A deploy has recorded it already.
+        if !is_deploy {
+            propose(update.record()).await?;
+        }
+        let Update { spec, digest, .. } = update;
         let object = format!("service {} to {}@{digest}", spec.name, spec.container.image);
         propose(Command::Note {
             user: api::USER.to_owned(),

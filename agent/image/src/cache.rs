@@ -1,7 +1,7 @@
 //! The pull-through cache of the cluster's registry.
 //!
 //! Everything is fetched without a login, so only public images get in. A tag is resolved upstream each time, by a HEAD
-//! request; its last digest is served only while that registry is down.
+//! request; its last digest is served only while that registry is down or at its pull limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,6 +63,12 @@ fn access(image: &Reference) -> Access<'_> {
 }
 
 impl Images {
+    /// Whether the cluster's registry is a cache for the one with this host.
+    #[must_use]
+    pub fn is_cached_registry(&self, host: &str) -> bool {
+        self.inner.registry.is_cached(host)
+    }
+
     /// A manifest of a public image, by tag or digest.
     ///
     /// # Errors
@@ -70,6 +76,22 @@ impl Images {
     pub async fn cached_manifest(&self, name: &Reference) -> Result<CachedManifest, PullError> {
         let named = self.cache_entry(name).await?;
         let digest = self.current_digest(name, named.as_ref()).await?;
+        let outcome = self.manifest_with_digest(name, named.as_ref(), digest.clone()).await;
+        match named {
+            Some(last) if last.digest != digest && outcome.as_ref().is_err_and(PullError::is_outage) => {
+                self.manifest_with_digest(name, Some(&last), last.digest.clone()).await
+            }
+            _ => outcome,
+        }
+    }
+
+    /// Reads or fetches a manifest, and records that `name`, whose entry is `named`, stands for it.
+    async fn manifest_with_digest(
+        &self,
+        name: &Reference,
+        named: Option<&Entry>,
+        digest: Digest,
+    ) -> Result<CachedManifest, PullError> {
         let locks = &self.inner.downloads.manifests;
         let _alone = locks[usize::from_str_radix(&digest.hex()[..2], 16).unwrap_or_default() % locks.len()]
             .lock()

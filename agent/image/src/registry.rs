@@ -22,6 +22,7 @@ use reqwest::{Method, Response};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::Sender;
 
+use self::memo::Memo;
 use crate::content::{ContentStore, Digest};
 
 use self::origin::{Origin, Target};
@@ -43,6 +44,7 @@ mod challenge;
 mod client;
 mod credentials;
 mod manifest;
+mod memo;
 mod origin;
 mod outgoing;
 mod parts;
@@ -119,6 +121,10 @@ pub(super) struct Registry {
     resting: Mutex<HashMap<String, Instant>>,
     /// Room for parts of blobs that wait for their turn.
     parts: Semaphore,
+    /// The platforms of images.
+    pub(super) platforms: Memo<Vec<crate::Platform>>,
+    /// The manifests of signatures.
+    pub(super) signatures: Memo<Bytes>,
 }
 
 /// What is asked for, as whom, and who hears of it.
@@ -152,6 +158,8 @@ impl Registry {
             resting: Mutex::default(),
             cluster: Mutex::default(),
             parts: Semaphore::new(parts::PLACES),
+            platforms: Memo::default(),
+            signatures: Memo::default(),
         }
     }
 
@@ -170,8 +178,11 @@ impl Registry {
 
     /// Whether somebody else than the registry itself may answer for it.
     pub(super) fn has_mirrors(&self, image: &Reference) -> bool {
-        !self.options().settings.of(image.domain()).mirrors.is_empty()
-            || self.cluster.lock().as_ref().is_some_and(|cluster| cluster.caches.contains_key(image.domain()))
+        !self.options().settings.of(image.domain()).mirrors.is_empty() || self.is_cached(image.domain())
+    }
+
+    pub(super) fn is_cached(&self, host: &str) -> bool {
+        self.cluster.lock().as_ref().is_some_and(|cluster| cluster.caches.contains_key(host))
     }
 
     /// Fetches a blob into `sink`, which checks its digest; `progress` hears how many bytes are here so far. Where a

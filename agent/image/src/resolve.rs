@@ -46,7 +46,13 @@ impl Images {
         if !here.is_empty() || name.is_of_cluster() {
             return Ok(here);
         }
-        Ok(self.distribution(name, login).await?.platforms)
+        let memo = &self.inner.registry.platforms;
+        if let Some(known) = memo.get(name) {
+            return Ok(known);
+        }
+        let platforms = self.distribution(name, login).await?.platforms;
+        memo.put(name, platforms.clone());
+        Ok(platforms)
     }
 }
 

@@ -33,6 +33,8 @@ pub(crate) struct Parameters {
     pub(crate) n: Option<u32>,
     pub(crate) last: Option<String>,
     pub(crate) artifact_type: Option<String>,
+    /// The registry that containerd asks this one as a mirror of.
+    ns: Option<String>,
 }
 
 /// A request without its body.
@@ -54,13 +56,21 @@ impl Call {
         head: Parts,
         is_forwarded: bool,
     ) -> Result<(Self, Endpoint)> {
-        let (repository, endpoint) = endpoint::parse(head.uri.path())?;
+        let (mut repository, endpoint) = endpoint::parse(head.uri.path())?;
         let password =
             head.headers.get(header::AUTHORIZATION).and_then(|value| password(value.to_str().ok()?));
         let password = password
             .ok_or_else(|| Code::UNAUTHORIZED.error("log in with a token (ctl registry token create)"))?;
-        let Query(query) =
+        let Query(query): Query<Parameters> =
             Query::try_from_uri(&head.uri).map_err(|error| Code::QUERY_INVALID.error(error.body_text()))?;
+        if let Some(upstream) =
+            query.ns.as_ref().filter(|name| head.method.is_safe() && registry.images.is_cached_registry(name))
+        {
+            let namespace = format!("{}/", upstream.replace(':', "_"));
+            if !repository.starts_with(&namespace) {
+                repository.insert_str(0, &namespace);
+            }
+        }
         Ok((Self { registry, repository, password, is_forwarded, head, query }, endpoint))
     }
 

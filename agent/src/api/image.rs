@@ -145,8 +145,12 @@ pub(super) async fn resolve(
     if image.full() == hello::NAME {
         return Ok(answer);
     }
-    Ok(match images.resolve(&image, login.as_ref()).await {
-        Ok(digest) => {
+    let image = &image;
+    let ask = |login: Option<agent_engine::image::Credentials>| async move {
+        images.resolve(image, login.as_ref()).await
+    };
+    Ok(match crate::task::login::first_accepted(login, ask).await {
+        Ok((digest, login)) => {
             let pinned = image.pinned(&digest);
             let digest = digest.to_string();
             let platforms = async {

@@ -59,7 +59,10 @@ impl Fetcher {
             source: if is_nearby { Source::PeersFirst } else { Source::Registry },
             is_task: true,
         };
-        let Err(error) = self.ensure(image, options.clone()).await else { return Ok(()) };
+        let ensure = |login| self.ensure(image, PullOptions { login, ..options.clone() });
+        let Err(error) = super::login::first_accepted(options.login.clone(), ensure).await else {
+            return Ok(());
+        };
         // A password may have expired, and a registry may drop an image whose tag has moved on.
         let is_of_registry = error.is_outage()
             || matches!(

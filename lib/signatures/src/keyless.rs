@@ -39,7 +39,12 @@ pub(crate) fn bundle(hex: &str, bundle: &Value, trusted_root: &str) -> Result<Si
     let bundle =
         Bundle::from_json(&bundle.to_string()).map_err(|error| format!("it is malformed: {error}"))?;
     let verified = verifier(trusted_root)?.verify(digest, &bundle, &VerificationPolicy::any_identity());
-    let verified = verified.map_err(|error| error.to_string())?;
+    let verified = verified.map_err(|error| {
+        format!(
+            "{:.180}; if it is newer than the trusted root, replace that with `ctl trust root`",
+            error.to_string()
+        )
+    })?;
     let (issuer, subject) =
         verified.issuer().zip(verified.identity()).ok_or("its certificate names nobody")?;
     Ok(Signer::Identity { issuer: issuer.to_owned(), subject: subject.as_str().to_owned() })

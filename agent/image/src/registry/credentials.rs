@@ -29,7 +29,7 @@ enum Secret {
 
 impl Credentials {
     /// Nobody's, also where the host has a login of its own.
-    pub(crate) const ANONYMOUS: Self = Self { secret: Secret::None };
+    pub const ANONYMOUS: Self = Self { secret: Secret::None };
 
     /// A user's password.
     pub fn password(user: &str, password: &str) -> Self {

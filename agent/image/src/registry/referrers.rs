@@ -17,6 +17,9 @@ use crate::manifest::{MAX_MANIFEST, OCI_INDEX};
 const ALGORITHM: usize = 32;
 const HEX: usize = 64;
 
+/// Pages of one list of referrers.
+const MAX_PAGES: usize = 100;
+
 /// A manifest, as far as it says what it is about.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -36,22 +39,59 @@ struct Named {
 }
 
 impl Registry {
-    /// The first page of the registry's list of what is about a manifest; [`PullError::NotFound`] if it keeps no such lists.
+    /// The index of what is about a manifest; [`PullError::NotFound`] if the registry keeps no such lists. A mirror may have
+    /// only some, so it is asked when the registry fails.
     pub(crate) async fn referrers(&self, access: Access<'_>, subject: &Digest) -> Result<Vec<u8>, PullError> {
-        let target = self.own(&access).await;
-        let what = format!("the referrers of {subject}");
-        let path = format!("/v2/{}/referrers/{subject}", target.repository);
-        let request = Request { accept: Some(OCI_INDEX), ..Request::get(&target.origin, &path, &what) };
-        let attempt = || async {
-            match self.send(&target, &request).await {
-                Ok(response) => self.transport.read_all(response, MAX_MANIFEST, &request).await,
-                Err(failure) if failure.is_not_found() => {
-                    Err(retry::Failure::Final(PullError::NotFound { image: what.clone() }))
+        let mut listed = self.referrers_at(&self.own(&access).await, access, subject).await;
+        if listed.as_ref().is_err_and(PullError::is_outage) {
+            let mut mirrors = self.readable(&access).await;
+            mirrors.pop();
+            for mirror in mirrors {
+                if let Ok(found) = self.referrers_at(&mirror, access, subject).await
+                    && !found.is_empty()
+                {
+                    listed = Ok(found);
+                    break;
                 }
-                Err(failure) => Err(failure.explained(&target.origin, &what)),
             }
-        };
-        retry::run(self.options(), &access, attempt).await
+        }
+        Ok(json!({ "schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": listed? })
+            .to_string()
+            .into_bytes())
+    }
+
+    /// The entries of all pages.
+    async fn referrers_at(
+        &self,
+        target: &super::Target,
+        access: Access<'_>,
+        subject: &Digest,
+    ) -> Result<Vec<Value>, PullError> {
+        let what = format!("the referrers of {subject}");
+        let mut path = format!("/v2/{}/referrers/{subject}", target.repository);
+        let mut entries = Vec::new();
+        let mut room = MAX_MANIFEST;
+        for _ in 0..MAX_PAGES {
+            let request = Request { accept: Some(OCI_INDEX), ..Request::get(&target.origin, &path, &what) };
+            let attempt = || async {
+                let response =
+                    self.send(target, &request).await.map_err(|failure| match failure.is_unsupported() {
+                        true => retry::Failure::Final(PullError::NotFound { image: what.clone() }),
+                        false => failure.explained(&target.origin, &what),
+                    })?;
+                let next = super::tags::next(response.headers())
+                    .and_then(|next| target.origin.resolve(response.url(), &next));
+                Ok((self.transport.read_all(response, room, &request).await?, next))
+            };
+            let (bytes, next) = retry::run(self.options(), &access, attempt).await?;
+            room = room.saturating_sub(bytes.len() as u64);
+            let page: Value = serde_json::from_slice(&bytes).unwrap_or_default();
+            entries.extend(page["manifests"].as_array().into_iter().flatten().cloned());
+            let Some(next) = next else { return Ok(entries) };
+            path = next.into();
+        }
+        Err(Request::get(&target.origin, "", &what)
+            .unacceptable(&format!("it has more than {MAX_PAGES} pages")))
     }
 }
 

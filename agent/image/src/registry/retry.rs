@@ -41,6 +41,11 @@ impl Failure {
         matches!(self, Self::Refused(refusal) if refusal.status == StatusCode::NOT_FOUND)
     }
 
+    /// Whether the registry does not know the path. Not all of them say "not found" for that.
+    pub(super) fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if [400, 404, 405, 406, 501].contains(&refusal.status.as_u16()))
+    }
+
     /// Whether a login which worked before may have run out.
     pub(super) fn may_be_stale(&self) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.may_be_stale())

@@ -91,7 +91,7 @@ async fn page(
 }
 
 /// The address in `<...>; rel="next"`, whatever else is linked to.
-fn next(headers: &HeaderMap) -> Option<String> {
+pub(super) fn next(headers: &HeaderMap) -> Option<String> {
     let links = headers.get_all(LINK).iter().filter_map(|value| value.to_str().ok());
     links.flat_map(|links| links.split(", <")).find_map(|link| {
         let (address, relation) = link.strip_prefix('<').unwrap_or(link).split_once('>')?;

@@ -9,6 +9,8 @@ use crate::{Credentials, Images, PullError, Reference};
 
 /// A larger bundle is an attestation, such as an SBOM.
 const MAX_SIGNATURE_BYTES: u64 = 256 << 10;
+/// A larger manifest is read again each time.
+const MAX_REMEMBERED_BYTES: usize = 32 << 10;
 const BUNDLE: &str = "application/vnd.dev.sigstore.bundle";
 const OLDER_FORM: &str = "application/vnd.dev.cosign.simplesigning.v1+json";
 
@@ -31,8 +33,8 @@ impl Images {
         );
         let mut failure = older.map(|node| layers.extend(node.layers.into_iter().flatten())).err();
         for referrer in listed.map_err(|error| failure = Some(error)).unwrap_or_default() {
-            match Box::pin(self.inner.registry.manifest(access, Some(&referrer.digest))).await {
-                Ok(fetched) => layers.extend(parsed(&fetched.bytes).layers.into_iter().flatten().take(1)),
+            match Box::pin(self.signature_manifest(access, &referrer.digest)).await {
+                Ok(node) => layers.extend(node.layers.into_iter().flatten().take(1)),
                 Err(error) => failure = Some(error),
             }
         }
@@ -61,9 +63,16 @@ impl Images {
 
     /// Those that may be signatures. A list under a tag can have the type of their empty configuration instead of their own.
     async fn referrers(&self, access: Access<'_>, digest: &Digest) -> Result<Vec<Link>, PullError> {
-        let mut list = parsed(&self.inner.registry.referrers(access, digest).await.unwrap_or_default());
+        let listed = self.inner.registry.referrers(access, digest).await;
+        let mut list = parsed(listed.as_deref().unwrap_or_default());
         if list.children().is_empty() {
             list = self.attached(access, digest, "").await?;
+        }
+        if let Err(error) = listed
+            && error.is_outage()
+            && list.children().is_empty()
+        {
+            return Err(error);
         }
         let may_sign = |kind: &str| ["sigstore", "cosign", "empty"].iter().any(|word| kind.contains(word));
         let likely =
@@ -75,10 +84,25 @@ impl Images {
     async fn attached(&self, access: Access<'_>, digest: &Digest, suffix: &str) -> Result<Node, PullError> {
         let tag = format!("{}-{:.64}{suffix}", digest.algorithm().name(), digest.hex());
         let image = access.image.tagged(&tag).map_err(|fault| PullError::Malformed(fault.to_string()))?;
-        match self.inner.registry.manifest(Access { image: &image, ..access }, None).await {
+        match self.inner.registry.digest(Access { image: &image, ..access }).await {
             Err(PullError::NotFound { .. }) => Ok(Node::default()),
-            fetched => Ok(parsed(&fetched?.bytes)),
+            digest => Box::pin(self.signature_manifest(access, &digest?)).await,
         }
+    }
+
+    /// A manifest that the registry has just named to this login.
+    async fn signature_manifest(&self, access: Access<'_>, digest: &Digest) -> Result<Node, PullError> {
+        let registry = &self.inner.registry;
+        let name = access.image.pinned(digest);
+        if let Some(known) = registry.signatures.get(&name) {
+            return Ok(parsed(&known));
+        }
+        let bytes = registry.manifest(access, Some(digest)).await?.bytes;
+        let node = parsed(&bytes);
+        if bytes.len() <= MAX_REMEMBERED_BYTES {
+            registry.signatures.put(&name, bytes.into());
+        }
+        Ok(node)
     }
 }
 

@@ -31,9 +31,12 @@ impl ImageTrust for Api {
     ) -> Result<Response<v1::FetchSignaturesResponse>, Status> {
         let name = super::reference(&request.get_ref().image)?;
         let login = login(request.get_ref().auth.as_ref(), &name)?;
-        let found = Box::pin(self.engine.images().signatures(&name, login.as_ref()))
-            .await
-            .map_err(|fault| error::pull(&fault))?;
+        let name = &name;
+        let ask = |login: Option<agent_engine::image::Credentials>| async move {
+            self.engine.images().signatures(name, login.as_ref()).await
+        };
+        let (found, _) =
+            crate::task::login::first_accepted(login, ask).await.map_err(|fault| error::pull(&fault))?;
         let signatures = found
             .into_iter()
             .map(|it| v1::ImageSignature { content: it.content, annotations: it.annotations });
