@@ -91,7 +91,7 @@ impl Cluster {
         services = services.add_service(floating.service(current.clone()));
         let duties = Duties {
             tasks: self.tasks,
-            fabric: Some(self.fabric),
+            fabric: Some(self.fabric.clone()),
             router: Router::default(),
             floating: floating.clone(),
             registry: Some(Arc::clone(&registry)),
@@ -117,6 +117,7 @@ impl Cluster {
         ));
         let router = Box::pin(duties.router.clone().supervise(
             self.config.clone(),
+            self.fabric.publisher().clone(),
             self.api.link.clone(),
             self.api.shutdown.clone(),
         ));

@@ -55,8 +55,18 @@ pub fn container_config(
 /// # Errors
 /// The field that breaks a rule.
 pub fn add_options(config: &mut ContainerConfig, given: v1::TaskOptions) -> Result<(), Invalid> {
-    let TaskOptions { health, mounts, isolation, stop_grace, read_only, terminal, stdin, allow_overlap: _ } =
-        given.try_into()?;
+    let TaskOptions {
+        health,
+        mounts,
+        isolation,
+        stop_grace,
+        read_only,
+        terminal,
+        stdin,
+        allow_overlap: _,
+        post_start: _,
+        pre_stop: _,
+    } = given.try_into()?;
     config.health = health;
     config.mounts = mounts;
     *config.isolation = isolation;

@@ -4,6 +4,8 @@
 //! Additions go from the kernel's routes up to the names, removals the other way: no name or port leads to a task that
 //! cannot be reached.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,12 +14,14 @@ use agent_engine::Engine;
 use agent_engine::dns::Directory;
 use agent_engine::network::NetworkError;
 use agent_engine::network::tunnel::PrivateKey;
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::config::Config;
 use crate::error::describe;
 use crate::publish::Publisher;
 
+mod demand;
 mod draining;
 mod known;
 mod saved;
@@ -51,6 +55,8 @@ struct Inner {
     key: PathBuf,
     /// Held while the host is changed.
     state: tokio::sync::Mutex<State>,
+    /// See [`Known::asleep`].
+    asleep: watch::Sender<BTreeMap<IpAddr, String>>,
 }
 
 #[derive(Debug, Default)]
@@ -75,7 +81,16 @@ impl Fabric {
         let port = config.data_port;
         let names = engine.names().clone();
         let key = config.data_dir.join("identity").join(KEY);
-        let inner = Inner { engine, port, names, publisher, file, key, state: tokio::sync::Mutex::default() };
+        let inner = Inner {
+            engine,
+            port,
+            names,
+            publisher,
+            file,
+            key,
+            state: tokio::sync::Mutex::default(),
+            asleep: watch::Sender::default(),
+        };
         let fabric = Self { inner: Arc::new(inner) };
         if let Some((Record { node_id, port, .. }, known)) = Record::read(&fabric.inner.file).await {
             let mut state = fabric.inner.state.lock().await;
@@ -120,6 +135,12 @@ impl Fabric {
     /// Whether no other task of this task's service takes connections.
     pub async fn is_last_replica(&self, task_id: &str) -> bool {
         self.inner.state.lock().await.known.is_last_replica(task_id)
+    }
+
+    /// Who publishes the ports of services on this host.
+    #[must_use]
+    pub fn publisher(&self) -> &Publisher {
+        &self.inner.publisher
     }
 
     /// Uses the cluster's own port from the next whole message on.
@@ -233,7 +254,7 @@ impl Inner {
             filter.set_nodes(&marks, &hosts, &leading)?;
             filter.set_services(&balance)
         });
-        let filtered = filtered.await;
+        let filtered = filtered.await.and(self.set_asleep(known.asleep()).await);
         self.publish(known).await;
         for ((network, service), names) in known.names() {
             self.names.set_names(&network, &service, names);
@@ -258,6 +279,10 @@ impl Inner {
                 filter.change_services(&balance)
             });
             change.await?;
+            let asleep = known.asleep();
+            if asleep != *self.asleep.borrow() {
+                self.set_asleep(asleep).await?;
+            }
         }
         if touched.ports {
             self.publish(known).await;
@@ -266,7 +291,7 @@ impl Inner {
     }
 
     async fn publish(&self, known: &Known) {
-        self.publisher.serve(known.ports());
+        self.publisher.serve(known.ports(), known.draining());
         if let Err(error) = self.publisher.refresh().await {
             warn!(error = describe(&error), "published ports are not up to date");
         }

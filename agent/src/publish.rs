@@ -3,15 +3,19 @@
 //! so there is nothing to lose: what is remembered beside them is which tasks are
 //! about to be stopped, and whoever stops them after a crash says so again.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use agent_engine::network::Protocol;
 use agent_engine::network::{HostPorts, NetworkError, PublishedPort};
 use agent_engine::{ContainerEventKind, ContainerState, Engine, EngineError, PortMapping};
 use parking_lot::MutexGuard;
 use tokio::sync::Mutex;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
@@ -43,7 +47,14 @@ pub struct Publisher {
     leaving: Arc<parking_lot::Mutex<BTreeSet<String>>>,
     /// Ports that every node serves.
     mesh: Arc<parking_lot::Mutex<Vec<PublishedPort>>>,
+    /// Tasks about to be scaled away.
+    draining: Arc<parking_lot::Mutex<BTreeSet<String>>>,
+    /// The router listens on these ports, and passes on what is for the services that publish them.
+    shared: watch::Sender<SharedPorts>,
 }
+
+/// The ports of the router, each with the tasks of the service that publishes it too.
+pub(crate) type SharedPorts = BTreeMap<u16, BTreeSet<SocketAddr>>;
 
 /// Requests that came while one was served are served together by the next.
 #[derive(Debug, Default)]
@@ -55,12 +66,41 @@ struct Turn {
 impl Publisher {
     /// Publishes on the engine's host.
     pub fn new(engine: Engine) -> Self {
-        Self { engine, turn: Arc::default(), leaving: Arc::default(), mesh: Arc::default() }
+        Self {
+            engine,
+            turn: Arc::default(),
+            leaving: Arc::default(),
+            mesh: Arc::default(),
+            draining: Arc::default(),
+            shared: watch::Sender::default(),
+        }
     }
 
     /// Exactly these are to be served beside those of this host's own tasks, from the next refresh on.
-    pub fn serve(&self, mesh: Vec<PublishedPort>) {
+    pub fn serve(&self, mesh: Vec<PublishedPort>, draining: BTreeSet<String>) {
         *self.mesh.lock() = mesh;
+        *self.draining.lock() = draining;
+    }
+
+    /// Leaves exactly these ports to the router.
+    pub(crate) async fn share(&self, ports: BTreeSet<u16>) {
+        if !self.shared.borrow().keys().eq(&ports) {
+            self.shared.send_replace(ports.into_iter().map(|port| (port, BTreeSet::new())).collect());
+            if let Err(error) = self.refresh().await {
+                warn!(error = describe(&error), "published ports are not up to date");
+            }
+        }
+    }
+
+    pub(crate) fn shared(&self) -> watch::Receiver<SharedPorts> {
+        self.shared.subscribe()
+    }
+
+    fn is_shared(&self, ports: HostPorts) -> bool {
+        ports.protocol == Protocol::Tcp
+            && ports.count == 1
+            && ports.address.is_none()
+            && self.shared.borrow().contains_key(&ports.first)
     }
 
     /// When this answers, ports lead to the containers that ran when it was called.
@@ -101,7 +141,7 @@ impl Publisher {
         let live = containers.iter().filter(|container| container.state != ContainerState::Exited);
         let live: BTreeSet<_> = live.filter_map(|container| container.config.task.as_deref()).collect();
         leaving.retain(|task| live.contains(task.as_str()));
-        let mut ports = convert::service_ports(&containers, &leaving);
+        let mut ports = convert::service_ports(&containers, &(&*leaving | &self.draining.lock()));
         for port in self.mesh.lock().iter() {
             // Tasks of this host are among those of all.
             match ports.iter_mut().find(|own| own.host_ports() == port.host_ports()) {
@@ -109,6 +149,19 @@ impl Publisher {
                 None => ports.push(port.clone()),
             }
         }
+        let of_router: Vec<_> = ports.extract_if(.., |port| self.is_shared(port.host_ports())).collect();
+        let tasks = |number: u16| {
+            of_router
+                .iter()
+                .filter(|port| port.port == number)
+                .flat_map(|port| &port.targets)
+                .map(|target| SocketAddr::from(*target))
+                .collect()
+        };
+        self.shared.send_if_modified(|shared| {
+            let now: SharedPorts = shared.keys().map(|port| (*port, tasks(*port))).collect();
+            std::mem::replace(shared, now) != *shared
+        });
         ports
     }
 
@@ -126,7 +179,7 @@ impl Publisher {
                 return Err(PortError::Held { ports: port.host_ports(), holder });
             }
         }
-        for port in ports {
+        for port in ports.iter().filter(|port| !self.is_shared(port.host_ports())) {
             self.engine.host_network().check_port(port.host_ports())?;
         }
         Ok(())

@@ -5,7 +5,9 @@
 
 mod config;
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
+use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
@@ -22,6 +24,7 @@ use tracing::{info, warn};
 pub use self::config::Options;
 use crate::config::Config;
 use crate::error::describe;
+use crate::publish::{Publisher, SharedPorts};
 use crate::session::Link;
 use crate::shutdown::Shutdown;
 
@@ -102,12 +105,19 @@ impl Router {
     }
 
     /// Keeps the router as it was told, until the agent ends. It is stopped then only if the containers are.
-    pub async fn supervise(self, config: Config, link: watch::Receiver<Link>, shutdown: Shutdown) {
+    pub async fn supervise(
+        self,
+        config: Config,
+        publisher: Publisher,
+        link: watch::Receiver<Link>,
+        shutdown: Shutdown,
+    ) {
         let supervisor = Supervisor {
             client: Client::new(config.run_dir.join(SOCKET)),
             // Now: once the file has been replaced, the kernel names it differently.
             program: std::env::current_exe().unwrap_or_default(),
             config: &config,
+            publisher,
             link,
             started: false,
             configured: None,
@@ -145,6 +155,22 @@ async fn exit_of(pid: Option<u32>) {
     }
 }
 
+/// The ports that the router has on all addresses of the host.
+fn open_ports(listeners: &[SocketAddr]) -> impl Iterator<Item = u16> {
+    listeners.iter().filter(|address| address.ip().is_unspecified()).map(SocketAddr::port)
+}
+
+/// The tasks of the service that publishes one of them.
+fn fallback(shared: &SharedPorts, listeners: &[SocketAddr]) -> Vec<SocketAddr> {
+    open_ports(listeners)
+        .filter_map(|port| shared.get(&port))
+        .find(|tasks| !tasks.is_empty())
+        .into_iter()
+        .flatten()
+        .copied()
+        .collect()
+}
+
 struct Supervisor<'a> {
     client: Client,
     program: PathBuf,
@@ -157,6 +183,7 @@ struct Supervisor<'a> {
     /// The IDs of the ACME challenges in the wanted configuration.
     wanted_challenges: Vec<u64>,
     challenges: Challenges,
+    publisher: Publisher,
 }
 
 impl Supervisor<'_> {
@@ -165,6 +192,7 @@ impl Supervisor<'_> {
         // Until a controller has spoken, a router goes on with what it has.
         let mut wanted = None;
         let mut restarted_at: Option<Instant> = None;
+        let mut shared = self.publisher.shared();
         told.mark_changed();
         loop {
             let is_idle = reported.is_none() && self.configured.is_none();
@@ -175,11 +203,23 @@ impl Supervisor<'_> {
                     wanted = routing.map(|routing| self.config.router.config(routing));
                     self.configured = None;
                 }
+                _ = shared.changed() => self.configured = None,
                 () = tokio::time::sleep(CHECK_EVERY), if !is_idle => {}
                 // One that does not stay up is started again only by the next check.
                 () = exit_of(self.configured), if restarted_at.is_none_or(|at| at.elapsed() >= CHECK_EVERY) => {
                     restarted_at = Some(Instant::now());
                 }
+            }
+            if let Some(wanted) = wanted.as_mut().filter(|wanted| !wanted.routes.is_empty()) {
+                self.publisher
+                    .share(open_ports(&wanted.http).chain(open_ports(&wanted.https)).collect())
+                    .await;
+                let tasks = shared.borrow_and_update();
+                if tasks.has_changed() {
+                    self.configured = None;
+                }
+                wanted.http_fallback = fallback(&tasks, &wanted.http);
+                wanted.https_fallback = fallback(&tasks, &wanted.https);
             }
             let problem = self.reconcile(wanted.as_ref()).await.err().map(|error| describe(&error));
             match &problem {
@@ -193,7 +233,9 @@ impl Supervisor<'_> {
 
     async fn reconcile(&mut self, wanted: Option<&agent_router::Config>) -> Result<(), Error> {
         if wanted.is_some_and(|wanted| wanted.routes.is_empty()) {
-            return Ok(self.client.stop().await?);
+            self.client.stop().await?;
+            self.publisher.share(BTreeSet::new()).await;
+            return Ok(());
         }
         let pid = match self.client.status().await? {
             Some(status) if self.started || status.is_current() => status.pid,

@@ -13,12 +13,17 @@ pub mod container;
 pub mod fetch;
 mod file;
 mod generic;
+mod hook;
 pub(crate) mod login;
 mod names;
 mod probe;
 mod stack;
 pub mod supervisor;
+mod work;
 pub mod world;
 pub(crate) mod writers;
 
 use agent_task::machine;
+
+/// Digits of a task's id that make its host name.
+pub(crate) const HOSTNAME_DIGITS: usize = 12;

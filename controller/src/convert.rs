@@ -37,7 +37,7 @@ pub(crate) use self::{
     network::{addresses, network, network_spec},
     node::{clock_set, description},
     object::{convergence, node, revisions, service, task},
-    spec::{container_from_wire, service_spec, to_wire as spec_to_wire},
+    spec::{container_from_wire, port_from_wire, service_spec, to_wire as spec_to_wire},
     stack::{difference, stack, stack_volume},
     state::availability,
 };

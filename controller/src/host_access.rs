@@ -46,7 +46,11 @@ pub(crate) fn asked(spec: &v1::ServiceSpec) -> BTreeSet<String> {
     asked.extend(further.map(|name| format!("capability={name}")));
     let has_profile = confinement.seccomp_unconfined || !confinement.seccomp_profile.is_empty();
     for (has, name) in [
-        (confinement.privileged, "privileged"),
+        (
+            confinement.privileged
+                || options.post_start.iter().chain(&options.pre_stop).any(|hook| hook.privileged),
+            "privileged",
+        ),
         (has_profile, "seccomp"),
         (confinement.system_paths_unconfined, "system-paths"),
     ] {

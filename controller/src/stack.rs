@@ -62,6 +62,9 @@ async fn propose(context: &Context, stack: &str, command: Command) {
     if let Command::ChangeStack { step: StackStep::Undo { reason }, .. } = &command {
         tracing::warn!(stack, reason, "a deploy failed and is rolled back");
     }
+    if let Command::ChangeStack { step: StackStep::Fail { reason }, .. } = &command {
+        tracing::warn!(stack, reason, "the first deploy of a stack failed");
+    }
     if let Err(error) = context.store.propose_checked(command).await {
         tracing::info!(stack, %error, "will retry a step of a deploy");
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use container_spec::Invalid;
 use container_spec::health::Healthcheck;
 use container_spec::limits::Limits;
+use container_spec::task::Hook;
 use container_spec::task::TaskOptions;
 
 use crate::v1;
@@ -54,14 +55,26 @@ impl TryFrom<v1::TaskOptions> for TaskOptions {
             terminal: given.terminal,
             stdin: given.stdin,
             allow_overlap: given.allow_overlap,
+            post_start: given.post_start.into_iter().map(Into::into).collect(),
+            pre_stop: given.pre_stop.into_iter().map(Into::into).collect(),
         })
     }
 }
 
 impl From<TaskOptions> for v1::TaskOptions {
     fn from(options: TaskOptions) -> Self {
-        let TaskOptions { health, mounts, isolation, stop_grace, read_only, terminal, stdin, allow_overlap } =
-            options;
+        let TaskOptions {
+            health,
+            mounts,
+            isolation,
+            stop_grace,
+            read_only,
+            terminal,
+            stdin,
+            allow_overlap,
+            post_start,
+            pre_stop,
+        } = options;
         let isolation = v1::Isolation {
             stop_seconds: stop_grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX)),
             ..isolation.into()
@@ -74,7 +87,21 @@ impl From<TaskOptions> for v1::TaskOptions {
             terminal,
             stdin,
             allow_overlap,
+            post_start: post_start.into_iter().map(Into::into).collect(),
+            pre_stop: pre_stop.into_iter().map(Into::into).collect(),
         }
+    }
+}
+
+impl From<Hook> for v1::Hook {
+    fn from(Hook { command, env, user, working_dir, privileged }: Hook) -> Self {
+        Self { command, env, user, working_dir, privileged }
+    }
+}
+
+impl From<v1::Hook> for Hook {
+    fn from(v1::Hook { command, env, user, working_dir, privileged }: v1::Hook) -> Self {
+        Self { command, env, user, working_dir, privileged }
     }
 }
 

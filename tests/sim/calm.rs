@@ -13,6 +13,7 @@ use crate::people::is_good;
 use crate::world::World;
 use agent_task::machine::Seen;
 
+mod colocation;
 mod routes;
 
 impl World {
@@ -37,6 +38,7 @@ impl World {
             .or_else(|| self.misrouted(state))
             .or_else(|| state.cluster_volumes().find_map(|volume| unsettled_volume(state, volume)))
             .or_else(|| undrained(state))
+            .or_else(|| colocation::apart(state))
             .or_else(|| self.judge.messages.unsettled(state))
     }
 
@@ -104,13 +106,15 @@ impl World {
             return OneOffs::unsettled(state, service);
         }
         let name = &service.spec.name;
-        if !is_good(&service.template.container.image) {
+        if !is_good(&service.template.container.image) || colocation::joins_a_bad_one(state, service) {
             return None;
         }
         // No node has room for one more: that is said of the task, and there the promise ends.
         let is_full = |task: &&std::sync::Arc<controller_core::Task>| {
             let refuses = |node| schedule::refusal(state, task, node, None).is_some();
-            task.is_unplaced() && !task.message.is_empty() && state.nodes().all(|node| refuses(&node.id))
+            task.is_unplaced()
+                && !task.message.is_empty()
+                && (state.nodes().all(|node| refuses(&node.id)) || colocation::lacks_owner(state, task))
         };
         let waiting = state.tasks_of_service(&service.id).filter(is_full).count();
         if waiting == 0 && service.update.state.is_active() {

@@ -239,12 +239,17 @@ impl Day {
             for (node, sample) in &mut samples {
                 let known =
                     self.canaries.remove(&(*node, app)).filter(|known| known.id == id).unwrap_or_default();
-                let canary =
-                    CanaryCounts { id, requests: known.requests + requests, errors: known.errors + errors };
+                let canary = CanaryCounts {
+                    slow: 0,
+                    id,
+                    requests: known.requests + requests,
+                    errors: known.errors + errors,
+                };
                 self.canaries.insert((*node, app), canary);
-                sample
-                    .routes
-                    .insert(app.name().into(), RouteLoad { requests_per_second, concurrency: 0.0, canary });
+                sample.routes.insert(
+                    app.name().into(),
+                    RouteLoad { busy: Default::default(), requests_per_second, concurrency: 0.0, canary },
+                );
             }
         }
         for node in steering::queries(&self.state).into_keys() {

@@ -147,6 +147,12 @@ pub struct ContainerConfig {
     /// Further names that its own `/etc/hosts` gives its addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub own_names: Vec<String>,
+    /// Of a stack's task: its `container_name`. Docker's API shows it by this name while it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container_name: Option<String>,
+    /// Of a stack's task: `PROJECT-SERVICE-SLOT`. It is found by this name too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compose_name: Option<String>,
     /// W3C trace context of the request that led here.
     pub traceparent: Option<String>,
     /// What is kept of its output; three compact files of 10 MiB when `None`.

@@ -42,6 +42,7 @@ mod housekeeping;
 mod images;
 mod networks;
 mod open;
+mod project_files;
 mod task_logs;
 mod transfer;
 mod volumes;

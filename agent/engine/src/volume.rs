@@ -59,6 +59,7 @@ mod rename;
 mod slot;
 mod trash;
 
+pub use self::archive::{Archive, merge::Comparison};
 pub use self::cluster::{Mark, Role, Stored};
 use self::driver::Store;
 pub use self::error::VolumeError;

@@ -80,6 +80,31 @@ impl Images {
         Ok(Shipment { id: found.id, reference, is_from_registry, blobs })
     }
 
+    /// Opens the compressed layer of an image that only carries files.
+    ///
+    /// # Errors
+    /// When the image is not here, or has not exactly one layer.
+    pub async fn open_only_layer(&self, image: &str) -> Result<(Digest, std::fs::File), PullError> {
+        let unusable = || PullError::Unusable {
+            image: image.to_owned(),
+            reason: "its one layer is not on this node".to_owned(),
+        };
+        let manifest = self
+            .get(&image.parse().map_err(|_| unusable())?)
+            .await?
+            .ok_or_else(unusable)?
+            .manifest_digest
+            .clone();
+        let content = Arc::clone(&self.inner.content);
+        let bytes =
+            tokio::task::spawn_blocking(move || content.read_all(&manifest, crate::manifest::MAX_MANIFEST))
+                .await??;
+        let node: graph::Node = serde_json::from_slice(&bytes).unwrap_or_default();
+        let Some([layer]) = node.layers.as_deref() else { return Err(unusable()) };
+        let (file, _) = crate::peer::open_file(&self.inner, &layer.digest).await?.ok_or_else(unusable)?;
+        Ok((layer.digest.clone(), file))
+    }
+
     /// Reads one blob of an image, piece by piece.
     ///
     /// # Errors

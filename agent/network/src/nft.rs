@@ -28,6 +28,7 @@ use super::{
     sysctl,
 };
 
+mod asleep;
 mod attribute;
 mod base;
 mod batch;
@@ -46,6 +47,7 @@ mod track;
 mod turns;
 mod unfiltered;
 
+pub use connections::{Inbound, inbound};
 pub(crate) use connections::{Orphan, Tuple, orphans, untrack};
 pub(crate) use entry::octets;
 pub use networks::{BridgeRules, OverlayRules};

@@ -4,6 +4,7 @@
 //! Everything is set, not added: a call makes the kernel as it says, in one transaction of what differs. What no call
 //! has named since the agent started stays as the agent before left it.
 
+use std::collections::BTreeSet;
 use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
 
 use ipnet::IpNet;
@@ -148,6 +149,16 @@ impl Publisher {
     /// Makes these virtual addresses lead to their targets, and to nowhere those without; others stay as they are.
     pub fn change_services(&mut self, services: &[(IpAddr, Vec<IpAddr>)]) -> Result<(), NetworkError> {
         self.filter.set_services(services, false)
+    }
+
+    /// Makes connections to exactly these virtual addresses wait, while those lead nowhere.
+    pub fn set_asleep(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<(), NetworkError> {
+        self.filter.set_asleep(addresses)
+    }
+
+    /// Those of the sleeping `addresses` to which somebody has tried to connect since the last call.
+    pub fn take_wanted(&mut self, addresses: BTreeSet<IpAddr>) -> Result<BTreeSet<IpAddr>, NetworkError> {
+        self.filter.take_wanted(addresses)
     }
 
     /// Closes exactly these ports of TCP of this host to containers.

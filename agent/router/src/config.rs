@@ -44,6 +44,10 @@ pub struct Config {
     /// After this long without [`Client::confirm`](crate::Client::confirm), the router closes its ports while no task
     /// of any route accepts connections. `None`: never.
     pub stale_after_ms: Option<u32>,
+    /// The tasks of a service that publishes the HTTP port itself. They get the requests that match no route.
+    pub http_fallback: Vec<SocketAddr>,
+    /// The same for the HTTPS port. They get the connections for server names without a route, TLS untouched.
+    pub https_fallback: Vec<SocketAddr>,
 }
 
 /// Where the access log goes: one JSON object per line.

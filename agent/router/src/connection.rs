@@ -3,6 +3,7 @@
 mod activity;
 mod http2;
 mod interim;
+mod passthrough;
 mod proxy_protocol;
 mod rewind;
 mod speak;
@@ -55,6 +56,15 @@ pub(crate) struct Connection {
     _slot: OwnedSemaphorePermit,
 }
 
+impl Connection {
+    /// Returns when the time for draining is over.
+    pub(crate) async fn drained(&self) {
+        self.drain.cancelled().await;
+        let limit = self.table.get().timeouts.drain_ms;
+        tokio::time::sleep(Duration::from_millis(limit.into())).await;
+    }
+}
+
 /// Errors here are the client's, and too common on the internet to log.
 pub(crate) async fn serve(accepted: Accepted, workers: Arc<Workers>, pool: Arc<Pool>) -> io::Result<()> {
     let Accepted { stream, mut peer, tls, slot, drain } = accepted;
@@ -70,6 +80,13 @@ pub(crate) async fn serve(accepted: Accepted, workers: Arc<Workers>, pool: Arc<P
     let peer = Peer::new(peer, tls);
     let table = workers.table.clone();
     let connection = Arc::new(Connection { peer, table, pool, activity, drain, _slot: slot });
+    if tls && connection.table.get().https_fallback.is_some() {
+        let name =
+            timeout_at(deadline, Box::pin(passthrough::server_name(&mut stream, &mut unread))).await??;
+        if !name.is_some_and(|name| connection.table.get().has_host(&name)) {
+            return Box::pin(passthrough::relay(stream, &unread, &connection)).await;
+        }
+    }
     let stream = Rewind::new(Stream::new(stream, connection.clone()), unread.into());
     // The boxes keep what only TLS needs out of the memory of plain connections.
     if !tls {

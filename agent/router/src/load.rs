@@ -2,6 +2,7 @@
 //! services that have a request. Other services pay nothing for this.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
@@ -14,8 +15,14 @@ use crate::{Backend, clock};
 /// How often a wake-up is repeated while requests wait: the first may get lost with a session or a leader.
 const WAKE_INTERVAL_MS: u64 = 250;
 
+/// A visitor who leaves after waiting so long for a canary has given up on it.
+const GIVE_UP_MS: u64 = 900;
+
+/// An attempt that has not ended after so long may hang.
+const SLOW_MS: u64 = 5_000;
+
 /// What a router has sent to one service, over all of its routes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Load {
     /// For how long this has been counted.
@@ -28,8 +35,12 @@ pub struct Load {
     pub canary_id: u64,
     /// Attempts to get a response from a task of that canary.
     pub canary_requests: u64,
-    /// Those that got a 5xx or none, even if another task then answered.
+    /// Those that got a 5xx, none or only a part of one, even if another task then answered.
     pub canary_errors: u64,
+    /// Further attempts that have gone on for seconds.
+    pub canary_slow: u64,
+    /// The tasks that have an open request or an upgraded connection.
+    pub busy: Vec<IpAddr>,
 }
 
 /// The meters of all services. They carry over from table to table.
@@ -59,8 +70,13 @@ impl Meters {
         all.insert(backend.service.clone(), Arc::downgrade(&meter));
         let mut counts = meter.counts.lock();
         if counts.load.canary_id != backend.canary_id {
-            counts.load =
-                Load { canary_id: backend.canary_id, canary_requests: 0, canary_errors: 0, ..counts.load };
+            counts.load = Load {
+                canary_id: backend.canary_id,
+                canary_requests: 0,
+                canary_errors: 0,
+                ..counts.load.clone()
+            };
+            counts.attempts.clear();
         }
         drop(counts);
         Some(meter)
@@ -68,10 +84,7 @@ impl Meters {
 
     pub(crate) fn report(&self) -> BTreeMap<String, Load> {
         let all = self.by_service.lock();
-        all.values()
-            .filter_map(Weak::upgrade)
-            .map(|meter| (meter.service.clone(), meter.advance().load))
-            .collect()
+        all.values().filter_map(Weak::upgrade).map(|meter| (meter.service.clone(), meter.report())).collect()
     }
 
     /// Asks for a task of a sleeping service.
@@ -106,9 +119,22 @@ struct Counts {
     load: Load,
     open: u64,
     next_wake_ms: u64,
+    open_by_task: BTreeMap<IpAddr, u64>,
+    /// When the attempts at the canary began that have no outcome yet, by the number of their request.
+    attempts: BTreeMap<u64, u64>,
 }
 
 impl Meter {
+    fn report(&self) -> Load {
+        let counts = self.advance();
+        let slow = counts.attempts.values().take_while(|began| **began + SLOW_MS <= clock::millis());
+        Load {
+            canary_slow: slow.count() as u64,
+            busy: counts.open_by_task.keys().copied().collect(),
+            ..counts.load.clone()
+        }
+    }
+
     /// The counts, with the time up to now.
     fn advance(&self) -> parking_lot::MutexGuard<'_, Counts> {
         let mut counts = self.counts.lock();
@@ -120,22 +146,31 @@ impl Meter {
 }
 
 /// Where the requests to one task are counted.
+#[derive(Clone)]
 pub(crate) struct TaskMeter {
     meter: Arc<Meter>,
     /// Of a task that is part of a canary.
     canary_id: Option<u64>,
+    address: IpAddr,
 }
 
 impl TaskMeter {
     pub(crate) fn new(meter: Arc<Meter>, backend: &Backend, address: SocketAddr) -> Self {
-        Self { meter, canary_id: backend.canary_addresses.contains(&address).then_some(backend.canary_id) }
+        Self {
+            meter,
+            address: address.ip(),
+            canary_id: backend.canary_addresses.contains(&address).then_some(backend.canary_id),
+        }
     }
 
     pub(crate) fn begin(&self) -> InFlight {
         let mut counts = self.meter.advance();
         counts.load.requests += 1;
         counts.open += 1;
-        InFlight(self.meter.clone())
+        *counts.open_by_task.entry(self.address).or_default() += 1;
+        let attempt = self.canary_id.map(|_| counts.load.requests);
+        counts.attempts.extend(attempt.map(|number| (number, clock::millis())));
+        InFlight { task: self.clone(), attempt, has_response: false, waits_since_ms: Some(clock::millis()) }
     }
 
     pub(crate) fn count_outcome(&self, is_error: bool) {
@@ -148,11 +183,46 @@ impl TaskMeter {
     }
 }
 
-/// Counts as an open request until it is dropped.
-pub(crate) struct InFlight(Arc<Meter>);
+/// Counts as an open request until it is dropped. For a canary, it counts by how it ends for the visitor.
+pub(crate) struct InFlight {
+    task: TaskMeter,
+    /// Its key in [`Counts::attempts`], until it has an outcome.
+    attempt: Option<u64>,
+    has_response: bool,
+    /// Since when the visitor has been waiting for the task.
+    waits_since_ms: Option<u64>,
+}
+
+impl InFlight {
+    /// The task has sent a part of its response.
+    pub(crate) fn progressed(&mut self) {
+        self.has_response = true;
+        self.waits_since_ms = None;
+    }
+
+    /// The task was asked for more, and has not sent it yet.
+    pub(crate) fn waits(&mut self) {
+        self.waits_since_ms.get_or_insert_with(clock::millis);
+    }
+
+    /// Only the first outcome counts. `None`: it says nothing about the task.
+    pub(crate) fn end(&mut self, is_error: Option<bool>) {
+        let Some(attempt) = self.attempt.take() else { return };
+        self.task.meter.counts.lock().attempts.remove(&attempt);
+        if let Some(is_error) = is_error {
+            self.task.count_outcome(is_error);
+        }
+    }
+}
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.advance().open -= 1;
+        let gave_up = self.waits_since_ms.is_some_and(|since| since + GIVE_UP_MS <= clock::millis());
+        self.end((gave_up || self.has_response).then_some(gave_up));
+        let mut counts = self.task.meter.advance();
+        counts.open -= 1;
+        if let Some(open @ 2..) = counts.open_by_task.remove(&self.task.address) {
+            counts.open_by_task.insert(self.task.address, open - 1);
+        }
     }
 }

@@ -123,7 +123,14 @@ async fn answer(
             return Page::BadRequest("The path looks like that of a protected route, but is not the same.")
                 .into();
         }
-        Found::Nothing => return without_route(path, Page::NoRoute, table),
+        Found::Nothing => {
+            let is_check = table.health_path.as_deref() == Some(path)
+                && target.name().parse::<std::net::IpAddr>().is_ok();
+            match table.http_fallback.as_ref().filter(|_| !exchange.connection.peer.is_tls && !is_check) {
+                Some(fallback) => (fallback, path),
+                None => return without_route(path, Page::NoRoute, table),
+            }
+        }
     };
     let routed = Routed { table, route, origin, target, path: if route.strip_prefix { rest } else { path } };
     let mut pending = Pending::new(exchange, &route.counters);

@@ -31,7 +31,12 @@ impl Check {
         let unconfirmed = Duration::from_millis(config.stale_after_ms?.into());
         let backends =
             config.routes.iter().filter(|route| !route.leads_to_agent).flat_map(|route| &route.backends);
-        let tasks = backends.flat_map(|backend| &backend.addresses).copied().collect();
+        let tasks = backends
+            .flat_map(|backend| &backend.addresses)
+            .chain(&config.http_fallback)
+            .chain(&config.https_fallback)
+            .copied()
+            .collect();
         Some(Self { table, tasks, unconfirmed })
     }
 

@@ -70,6 +70,9 @@ pub(crate) struct Table {
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) meters: Arc<Meters>,
     connectors: Connectors,
+    /// For plain HTTP that matches no route.
+    pub(crate) http_fallback: Option<Route>,
+    pub(crate) https_fallback: Option<Route>,
 }
 
 /// What a host and a path lead to.
@@ -125,8 +128,23 @@ impl Table {
             hashing: previous.hashing.clone(),
             traffic: previous.traffic.clone(),
             meters: previous.meters.clone(),
+            http_fallback: Route::fallback(
+                &config.http_fallback,
+                previous.http_fallback.as_ref(),
+                &config.timeouts,
+            ),
+            https_fallback: Route::fallback(
+                &config.https_fallback,
+                previous.https_fallback.as_ref(),
+                &config.timeouts,
+            ),
             connectors,
         }
+    }
+
+    /// Whether a lowercase host has any route.
+    pub(crate) fn has_host(&self, host: &str) -> bool {
+        self.routes.matching(host).next().is_some()
     }
 
     /// The route for a lowercase host and a path.

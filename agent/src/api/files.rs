@@ -151,6 +151,11 @@ async fn write(
         }
     };
     tokio::spawn(feed.in_current_span());
+    if open.is_project_folder {
+        let updated =
+            api.engine.update_project_files(&open.container, &open.path, archive, open.deleted).await;
+        return updated.map(|()| v1::WriteFilesResponse::default()).map_err(|fault| error::engine(&fault));
+    }
     let written = api.engine.write_files(&open.container, open.path, open.keep_owners, archive).await;
     let written = written.map_err(|fault| error::engine(&fault))?;
     Ok(v1::WriteFilesResponse { copied: Some(copied(written)) })

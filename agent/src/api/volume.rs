@@ -73,6 +73,20 @@ impl Volumes for Api {
         traced("FindData", request, async |request| find_data(self, request).await).await
     }
 
+    async fn compare_folder(
+        &self,
+        request: Request<v1::ProjectFolder>,
+    ) -> Result<Response<v1::CompareFolderResponse>, Status> {
+        traced("CompareFolder", request, async |folder| {
+            let found =
+                self.engine.compare_project_files(folder.volume, folder.files.into_iter().collect()).await;
+            let agent_engine::volume::Comparison { conflicts, is_database, left, unknown } =
+                found.map_err(|fault| error::engine(&fault))?;
+            Ok(v1::CompareFolderResponse { conflicts, is_database, left, unknown })
+        })
+        .await
+    }
+
     async fn prune_volumes(
         &self,
         request: Request<v1::PruneVolumesRequest>,

@@ -1,6 +1,8 @@
 //! What the controller told of the cluster's networks, and what follows from it for this host. Pure: messages in, plain
 //! data out.
 
+mod served;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
@@ -11,7 +13,9 @@ use agent_engine::network::tunnel::PublicKey;
 use agent_engine::network::{HostPorts, OverlayRules, Protocol, PublishedPort};
 use ipnet::IpNet;
 use proto::v1::{self, published_port::Mode};
-use proto::v1::{Fabric, FabricName, FabricNetwork, FabricNode, FabricService, FabricTask, NetworkAddress};
+use proto::v1::{Fabric, FabricNetwork, FabricNode, FabricService, FabricTask, NetworkAddress};
+
+use self::served::Served;
 
 /// Docker's option for the largest packet of a network.
 const MTU: &str = "com.docker.network.driver.mtu";
@@ -241,7 +245,7 @@ impl Known {
         for task in self.tasks.values().filter(|task| !task.ports.is_empty()) {
             let Some(first) = task.addresses.first().map(|address| &address.network_id) else { continue };
             let at: Vec<IpAddr> = addresses(&task.addresses)
-                .filter(|(network, _)| *network == first && task.ready)
+                .filter(|(network, _)| *network == first && task.ready && !task.is_draining)
                 .map(|(_, address)| address)
                 .collect();
             for port in &task.ports {
@@ -266,28 +270,39 @@ impl Known {
     }
 
     fn served(&self, id: &str) -> Served {
-        let tasks: Vec<&FabricTask> = self.tasks_of(id).filter(|task| task.ready).collect();
-        // Its tasks have their ports for as long as they live, be it that the service is gone.
-        let has_ports = self.tasks_of(id).any(|task| !task.ports.is_empty());
-        let Some(service) = self.services.get(id) else { return Served { has_ports, ..Served::default() } };
-        let has_ports = has_ports || !service.ports.is_empty();
-        let mut served = Served { has_ports, ..Served::default() };
-        for name in &service.names {
-            let on = |task: &FabricTask| -> Vec<IpAddr> {
-                addresses(&task.addresses)
-                    .filter(|(network, _)| **network == name.network_id)
-                    .map(|(_, address)| address)
-                    .collect()
-            };
-            let ready: Vec<IpAddr> = tasks.iter().flat_map(|task| on(task)).collect();
-            let own: Vec<IpAddr> = name.addresses.iter().filter_map(|address| address.parse().ok()).collect();
-            for address in &own {
-                let targets = ready.iter().filter(|target| target.is_ipv4() == address.is_ipv4());
-                served.balance.insert(*address, targets.copied().collect());
-            }
-            served.names.insert(name.network_id.clone(), names(service, name, &tasks, own, ready, on));
+        Served::of(self.services.get(id), &self.tasks_of(id).collect::<Vec<_>>())
+    }
+
+    /// The virtual addresses at which connections wait for a service to wake, each with its name.
+    pub(super) fn asleep(&self) -> BTreeMap<IpAddr, String> {
+        let mut asleep = BTreeMap::new();
+        for service in self.services.values().filter(|service| service.may_sleep) {
+            let unserved = self
+                .served(&service.service_id)
+                .balance
+                .into_iter()
+                .filter(|(_, targets)| targets.is_empty());
+            asleep.extend(unserved.map(|(address, _)| (address, service.name.clone())));
         }
-        served
+        asleep
+    }
+
+    /// The IDs of the tasks with published ports that get no new connections before they are scaled away.
+    pub(super) fn draining(&self) -> BTreeSet<String> {
+        self.tasks
+            .values()
+            .filter(|task| task.is_draining && !task.ports.is_empty())
+            .map(|task| task.task_id.clone())
+            .collect()
+    }
+
+    /// The addresses from which routers and agents connect to tasks.
+    pub(super) fn addresses_of_nodes(&self) -> BTreeSet<IpAddr> {
+        let own =
+            self.nodes.values().flat_map(|node| [&node.address, &node.ipv6_address, &node.data_address]);
+        own.filter_map(|address| address.parse().ok())
+            .chain(self.networks.values().flat_map(subnets).map(gateway))
+            .collect()
     }
 }
 
@@ -308,40 +323,6 @@ fn take<T>(table: &mut BTreeMap<String, T>, new: Vec<T>, removed: &[String], id:
         table.remove(id);
     }
     table.extend(new.into_iter().map(|one| (id(&one).clone(), one)));
-}
-
-/// What one service is to its clients.
-#[derive(Debug, Default)]
-struct Served {
-    has_ports: bool,
-    balance: Balance,
-    names: BTreeMap<String, Names>,
-}
-
-fn names(
-    service: &FabricService,
-    name: &FabricName,
-    tasks: &[&FabricTask],
-    own: Vec<IpAddr>,
-    ready: Vec<IpAddr>,
-    on: impl Fn(&FabricTask) -> Vec<IpAddr>,
-) -> Names {
-    let leads_to = if own.is_empty() { ready.clone() } else { own };
-    let mut names = vec![(format!("tasks.{}", service.name), ready)];
-    for task in tasks {
-        let slot = task.slot;
-        let id = &task.task_id;
-        names.extend(
-            std::iter::once(&service.name)
-                .chain(&name.aliases)
-                .map(|name| (format!("{slot}.{name}"), on(task))),
-        );
-        names.push((format!("{}.{slot}.{id}", service.name), on(task)));
-    }
-    names.extend(
-        std::iter::once(&service.name).chain(&name.aliases).map(|name| (name.clone(), leads_to.clone())),
-    );
-    names
 }
 
 /// What a plain container is found by, by network and its id in place of a service's; nothing for a task.

@@ -91,6 +91,8 @@ impl Options {
             tls_challenges: routing.tls_challenges.into_iter().map(certificate).collect(),
             routes: routing.routes.into_iter().map(|served| route(served, &files)).collect(),
             stale_after_ms: Some(STALE_AFTER_MS),
+            http_fallback: Vec::new(),
+            https_fallback: Vec::new(),
         }
     }
 }

@@ -10,7 +10,7 @@ use proto::v1::{Register, Resources};
 use super::Node;
 
 /// The newest generation of specifications that this agent runs as they are meant.
-const GENERATION: u32 = 13;
+const GENERATION: u32 = 14;
 
 /// The host's name, reduced to what a node may be called.
 pub fn name() -> String {

@@ -111,7 +111,9 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
         controllers: welcome.controllers.clone(),
     });
     let _sampling = start_sampling(session, workers, up.clone(), &welcome);
-    let report_load = |sampler| load::report(channel, sampler, session.duties.router.clone());
+    let report_load = |sampler| {
+        load::report(channel, sampler, session.duties.router.clone(), session.duties.fabric.clone())
+    };
     let _reporting =
         session.sampler.clone().map(|sampler| AbortOnDropHandle::new(workers.spawn(report_load(sampler))));
     tokio::select! {

@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use agent_engine::Engine;
+use agent_engine::image::Reference;
+use agent_engine::volume::Archive;
 use container_spec::mount::{Kind, Mount};
+use container_spec::task::PROJECT_PATH_LABEL;
 use proto::v1::TaskAssignment;
 
 use crate::error::describe;
@@ -21,6 +24,15 @@ pub(super) fn prepare_mounts(task: &TaskAssignment, mounts: &mut [Mount]) {
     }
 }
 
+/// The images that carry the task's large archives.
+pub(super) fn images(task: &TaskAssignment) -> Vec<Reference> {
+    task.container
+        .iter()
+        .flat_map(|container| &container.files)
+        .filter_map(|file| file.image.parse().ok())
+        .collect()
+}
+
 /// Unpacks the task's archives into the volumes among its container's `mounts`.
 ///
 /// # Errors
@@ -36,11 +48,29 @@ pub(super) async fn unpack_all(
             |reason: &str| format!("cannot unpack the project's files for {}: {reason}", wanted.target);
         let mount = mounts.iter().find(|mount| is_volume_at(mount, &wanted.target));
         let mount = mount.ok_or_else(|| failed("no volume is mounted there"))?;
-        let archive = file.value.clone().ok_or_else(|| failed("the controller did not send them"))?;
+        let archive = if wanted.image.is_empty() {
+            Archive::Bytes(file.value.clone().ok_or_else(|| failed("the controller did not send them"))?.data)
+        } else {
+            let (digest, file) = engine
+                .images()
+                .open_only_layer(&wanted.image)
+                .await
+                .map_err(|error| failed(&describe(&error)))?;
+            Archive::File { digest: digest.hex().to_owned(), file }
+        };
         let mount_points = mount_points(task, mount, mounts);
         let filled =
-            engine.fill_volume(&mount.source, archive.data, mount.subpath.clone().into(), mount_points).await;
+            engine.fill_volume(&mount.source, archive, mount.subpath.clone().into(), mount_points).await;
         filled.map_err(|error| failed(&describe(&error)))?;
+    }
+    for mount in mounts.iter().filter(|mount| mount.volume.labels.contains_key(PROJECT_PATH_LABEL)) {
+        if let Err(error) = engine.expect_project_files(&mount.source).await {
+            tracing::warn!(
+                volume = mount.source,
+                error = describe(&error),
+                "files that the project gets later may not reach this volume"
+            );
+        }
     }
     Ok(())
 }

@@ -24,6 +24,7 @@ use super::fetch::Fetcher;
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::{Failure, World};
+use super::{HOSTNAME_DIGITS, hook};
 use super::{archive, file, generic, probe, stack, writers};
 use crate::error::{describe, of_service_image};
 use crate::fabric::Fabric;
@@ -36,8 +37,7 @@ use crate::{convert, telemetry};
 /// Until a task that is not wanted any more is told to end: the controller tells all nodes within 100 ms that it takes no
 /// new connections, and each of them changes its packet filter at once.
 const DRAIN: Duration = Duration::from_millis(400);
-/// Digits of a task's id that make its host name.
-const HOSTNAME_DIGITS: usize = 12;
+
 /// Characters in a container's host name.
 const MAX_HOSTNAME: usize = 63;
 
@@ -101,6 +101,7 @@ impl Containers {
             config.hostname = match network {
                 // As in Docker.
                 NetworkMode::Host => host::hostname().chars().take(MAX_HOSTNAME).collect(),
+                NetworkMode::Container(_) => String::new(),
                 _ => task.task_id.chars().take(HOSTNAME_DIGITS).collect(),
             };
         }
@@ -274,7 +275,12 @@ impl World for Containers {
         self.publisher.check(&config.ports).map_err(|error| describe(&error))?;
         let image: Reference = config.image.parse().map_err(|error| describe(&error))?;
         let nodes = self.neighbours.of(&task.service_id);
-        let fetching = self.fetcher.ensure_for_task(&image, task.auth.as_ref(), &nodes, &task.image_grant);
+        let fetching = async {
+            for files in archive::images(&task) {
+                self.fetcher.ensure_for_task(&files, None, &nodes, "").await?;
+            }
+            self.fetcher.ensure_for_task(&image, task.auth.as_ref(), &nodes, &task.image_grant).await
+        };
         tokio::select! {
             fetched = Box::pin(fetching) => fetched.map_err(|error| of_service_image(&error))?,
             () = cancel.cancelled() => return Err("not wanted any more".to_owned()),
@@ -310,6 +316,10 @@ impl World for Containers {
             return Err(reason.into());
         }
         Ok(())
+    }
+
+    async fn run_hooks(&self, task_id: &str, hooks: &[proto::v1::Hook]) -> Result<(), String> {
+        hook::run(&self.engine, task_id, hooks).await
     }
 
     async fn probe(&self, task: &TaskAssignment, ports: Vec<u32>) -> Probe {

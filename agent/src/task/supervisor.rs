@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, info, warn};
 
 use super::admission::Admission;
+use super::work::perform;
 use super::world::{Failure, World};
 use crate::clock::now_ms;
 use crate::report::Reports;
@@ -186,7 +187,7 @@ impl<W: World> Supervisor<W> {
                     };
                     if let Some((id, action)) = self.begun.remove(&work) {
                         self.done(&id, &action, result);
-                        if action == Action::Stop {
+                        if action == Action::Stop || action == Action::Start && self.is_joined(&id) {
                             self.drive_all(self.blocked.clone());
                         }
                     }
@@ -262,6 +263,12 @@ impl<W: World> Supervisor<W> {
         entry
     }
 
+    /// Whether a task waits to join the namespaces of this one.
+    fn is_joined(&self, id: &str) -> bool {
+        let waiting = self.blocked.iter().filter_map(|other| self.entries.get(other)?.kept_running());
+        waiting.flat_map(|task| task.joined_tasks.values()).any(|owner| owner == id)
+    }
+
     /// Why the container of `task` must not start yet.
     fn wait_reason(&self, task: &TaskAssignment) -> Option<String> {
         let mut writers = self.world.writers();
@@ -274,6 +281,11 @@ impl<W: World> Supervisor<W> {
         }
         overlap::wait_reason(task, &writers, |id| self.entries.get(id)?.kept_running())
             .or_else(|| self.world.volume_wait_reason(&task.task_id))
+            .or_else(|| {
+                let is_down = |id: &str| !matches!(self.world.see(id), Seen::Running { .. });
+                let (service, _) = task.joined_tasks.iter().find(|(_, id)| is_down(id))?;
+                Some(format!("waits for {service}, whose namespaces it joins"))
+            })
     }
 
     /// The next move of a task, unless it is busy or the controller has not named it yet.
@@ -299,7 +311,7 @@ impl<W: World> Supervisor<W> {
         let known = Task {
             state: entry.state(),
             reported: entry.status.clone(),
-            waits_for_health: task.stack.as_ref().is_some_and(|rules| rules.waits_for_health),
+            waits_for_health: super::stack::waits_for_health(&task, &observed.slot_volumes),
         };
         let action = machine::step(&known, desired, &observed, now_ms());
         let is_healthy = matches!(observed.container, Seen::Running { health: Health::Good, .. });
@@ -408,36 +420,6 @@ impl<W: World> Supervisor<W> {
         }
         self.drive(id);
     }
-}
-
-/// Does one piece of work, in a span that tells whether it failed.
-async fn perform<W: World>(
-    world: Arc<W>,
-    admission: Admission,
-    task: Arc<TaskAssignment>,
-    action: Action,
-    cancel: CancellationToken,
-) -> Result<(), Failure> {
-    if action == Action::Stop {
-        // Boxed, so that queued work takes little memory.
-        Box::pin(world.drain(&task.task_id)).await;
-    }
-    let work = || async {
-        match action {
-            Action::Prepare => world.prepare(task, cancel.clone()).await.map_err(Failure::from),
-            Action::Start => world.start(task).await,
-            Action::Stop => world.stop(&task.task_id).await.map_err(Failure::from),
-            Action::Remove => world.remove(&task.task_id).await.map_err(Failure::from),
-            Action::WaitUntil(at_ms) => {
-                tokio::time::sleep(Duration::from_millis(at_ms.saturating_sub(now_ms()))).await;
-                Ok(())
-            }
-            Action::Advance(_) | Action::Forget | Action::Wait => Ok(()),
-        }
-    };
-    // Work that is not wanted any more when its turn comes is left undone; the task's next step follows from that.
-    let result = admission.run(&action, &cancel, || world.is_congested(), work).await.unwrap_or(Ok(()));
-    result.inspect_err(|failure| telemetry::record_failure(&tracing::Span::current(), &failure.reason))
 }
 
 fn log_status(id: &str, task: &TaskAssignment, status: &Status) {

@@ -66,6 +66,15 @@ pub trait World: Send + Sync + 'static {
     /// Starts the container. When this answers, its published ports lead to it.
     fn start(&self, task: Arc<TaskAssignment>) -> impl Future<Output = Result<(), Failure>> + Send;
 
+    /// Runs commands in the running container, until one fails.
+    fn run_hooks(
+        &self,
+        _task_id: &str,
+        _hooks: &[proto::v1::Hook],
+    ) -> impl Future<Output = Result<(), String>> + Send {
+        async { Ok(()) }
+    }
+
     /// Tries to connect to these ports of the running container.
     fn probe(&self, task: &TaskAssignment, ports: Vec<u32>) -> impl Future<Output = Probe> + Send;
 

@@ -1,10 +1,11 @@
-//! Answers the leader's queries for the load that autoscaling and canaries decide by, and passes on the router's wake-ups.
+//! Answers the leader's queries for the load that autoscaling and canaries decide by, and passes on wake-ups.
 //! Nothing is measured unless the leader asks.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use agent_engine::container::usage::Meter;
+use agent_engine::network::Inbound;
 use agent_router::Load;
 use futures::{FutureExt as _, StreamExt as _};
 use proto::v1::load_client::LoadClient;
@@ -15,6 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::{MIN_INTERVAL, ROUTER_TIMEOUT, Sampler, gauge};
+use crate::fabric::Fabric;
 use crate::router::Router;
 
 /// Before the controller or the router is called again.
@@ -26,12 +28,13 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CONCURRENT_SCRAPES: usize = 128;
 
 /// Runs beside a session, on its connection, until it is dropped.
-pub(crate) async fn report(channel: Channel, sampler: Sampler, router: Router) {
+pub(crate) async fn report(channel: Channel, sampler: Sampler, router: Router, fabric: Option<Fabric>) {
     loop {
         let (reports, waiting) = mpsc::channel(4);
         let ended = tokio::select! {
-            ended = answer_queries(channel.clone(), &sampler, &reports, waiting) => ended,
+            ended = answer_queries(channel.clone(), &sampler, fabric.as_ref(), &reports, waiting) => ended,
             () = pass_wake_ups(&sampler, &router, &reports) => Ok(()),
+            () = pass_connections(fabric.as_ref(), &reports) => Ok(()),
         };
         // An older controller denies the services that it does not know.
         if ended.is_err_and(|status| matches!(status.code(), Code::Unimplemented | Code::PermissionDenied)) {
@@ -56,9 +59,15 @@ async fn pass_wake_ups(sampler: &Sampler, router: &Router, reports: &mpsc::Sende
     }
 }
 
+async fn pass_connections(fabric: Option<&Fabric>, reports: &mpsc::Sender<LoadReport>) {
+    let Some(fabric) = fabric else { return std::future::pending().await };
+    while reports.send(LoadReport { sample: None, wake: fabric.wake_ups().await }).await.is_ok() {}
+}
+
 async fn answer_queries(
     channel: Channel,
     sampler: &Sampler,
+    fabric: Option<&Fabric>,
     reports: &mpsc::Sender<LoadReport>,
     waiting: mpsc::Receiver<LoadReport>,
 ) -> Result<(), Status> {
@@ -72,7 +81,7 @@ async fn answer_queries(
         if previous.as_ref().is_some_and(|previous| previous.at.elapsed() < MIN_INTERVAL) {
             continue;
         }
-        let reading = Reading::take(sampler, &query).await;
+        let reading = Reading::take(sampler, fabric, &query).await;
         if let Some(previous) = previous.filter(|previous| previous.at.elapsed() < MAX_INTERVAL) {
             let sample = LoadSample {
                 routes: reading.routes(&previous),
@@ -92,6 +101,8 @@ struct Reading {
     /// By service. Empty if the router does not answer.
     routes: BTreeMap<String, Load>,
     tasks: BTreeMap<String, Task>,
+    /// By task.
+    connections: BTreeMap<String, BTreeSet<Inbound>>,
 }
 
 struct Task {
@@ -101,8 +112,18 @@ struct Task {
 }
 
 impl Reading {
-    async fn take(sampler: &Sampler, query: &LoadQuery) -> Self {
-        let mut reading = Self { at: Instant::now(), routes: BTreeMap::new(), tasks: BTreeMap::new() };
+    async fn take(sampler: &Sampler, fabric: Option<&Fabric>, query: &LoadQuery) -> Self {
+        let mut reading = Self {
+            at: Instant::now(),
+            routes: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            connections: BTreeMap::new(),
+        };
+        if let Some(fabric) = fabric {
+            let ids: Vec<&String> =
+                query.tasks.iter().filter(|task| task.asks_connections).map(|task| &task.task_id).collect();
+            reading.connections = fabric.connections(&ids).await;
+        }
         if query.asks_router
             && let Ok(Ok(routes)) = tokio::time::timeout(ROUTER_TIMEOUT, sampler.router.load()).await
         {
@@ -135,6 +156,8 @@ impl Reading {
                 canary_id: now.canary_id,
                 canary_requests: now.canary_requests,
                 canary_errors: now.canary_errors,
+                canary_slow: now.canary_slow,
+                busy: now.busy.iter().map(ToString::to_string).collect(),
             })
         };
         let all = self.routes.iter();
@@ -149,8 +172,17 @@ impl Reading {
             let cores = |before: &Task| {
                 Some(task.cpu_ns.checked_sub(before.cpu_ns)? as f64 / (task.at - before.at).as_nanos() as f64)
             };
+            let is_recent = |connection: &&Inbound| {
+                connection.is_open
+                    || previous
+                        .connections
+                        .get(&query.task_id)
+                        .is_some_and(|known| !known.contains(connection))
+            };
+            let recent = self.connections.get(&query.task_id).map(|all| all.iter().filter(is_recent).count());
             let mut load = TaskLoad {
                 cpu_cores: previous.tasks.get(&query.task_id).and_then(cores),
+                connections: recent.and_then(|count| count.try_into().ok()),
                 ..TaskLoad::default()
             };
             if !query.metric.is_empty() {

@@ -89,6 +89,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::RestoreService { id, version, trace, at } => {
             revision::restore(state, *id, *version, trace.as_deref(), *at)
         }
+        Command::DrainReplicas { id, version, keep } => steering::drain(state, *id, *version, *keep),
         Command::ScaleService { id, version, replicas, .. } => {
             steering::scale(state, *id, *version, *replicas)
         }

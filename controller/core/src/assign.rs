@@ -56,6 +56,8 @@ pub struct Assignment {
     pub port_timeout: Duration,
     /// The names of those of its volumes that have an ID.
     pub volumes: Vec<String>,
+    /// See [`Task::joined`].
+    pub joined: BTreeMap<String, TaskId>,
 }
 
 /// How a task of a stack differs from others: it behaves as its container would under Compose.
@@ -67,6 +69,14 @@ pub struct StackRules {
     pub waits_for_health: bool,
     /// The names of its service, on all of its networks, by which it is to reach itself.
     pub names: Vec<String>,
+    /// Its service's name in the Compose file; empty if that is not known.
+    pub compose_service: String,
+    /// Its `container_name`; empty without one.
+    pub container_name: String,
+    /// The sources of bind mounts that are created if they are missing.
+    pub new_paths: Vec<String>,
+    /// No task of its slot has been healthy yet, so it may be initialising its data.
+    pub is_first_start: bool,
 }
 
 /// Everything one node is to do.
@@ -140,10 +150,20 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
         service.spec.endpoint_mode == EndpointMode::Dnsrr && service.spec.max_replicas() != 1
     });
     let names: BTreeSet<String> = aliases.chain([name]).filter(|_| !finds_peers).cloned().collect();
+    let compose = service.and_then(|service| service.spec.compose.clone()).unwrap_or_default();
     Some(StackRules {
         strict: is_strict(state),
         waits_for_health: !is_awaited && !is_monitored,
         names: names.into_iter().collect(),
+        compose_service: compose.name,
+        container_name: compose.container_name,
+        new_paths: compose
+            .creatable_paths
+            .into_iter()
+            .filter(|path| crate::volume::is_new_path(state, &stack.name, task, path))
+            .collect(),
+        is_first_start: task.spec_version == 1
+            && state.tasks_in_slot(&task.service, task.slot).all(|other| other.running_since.is_none()),
     })
 }
 
@@ -159,6 +179,7 @@ fn assignment(state: &State, task: &Task) -> Assignment {
         state: task.state,
         addresses: task.addresses.clone(),
         generic: task.generic.clone(),
+        joined: task.joined.clone(),
         login: login(state, task),
         files: files(state, task),
         stack: stack_rules(state, task),

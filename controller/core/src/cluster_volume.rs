@@ -215,7 +215,11 @@ pub(crate) fn drained_holder<'a>(state: &'a State, task: &'a Task) -> Option<&'a
     let is_leaving = |volume: &&Arc<ClusterVolume>| {
         volume.moving.is_some() || volume.move_failure.as_ref().is_some_and(|failure| failure.is_drain)
     };
-    let holder = state.node(&of_slot(state, &task.spec, task.slot).find(is_leaving)?.holder?)?;
+    let of_group =
+        state.service(&task.service).and_then(|service| crate::colocation::volumes(state, &service.spec));
+    let of_group = of_group.into_iter().flatten().filter_map(|record| state.known_volume(&record.name));
+    let holder =
+        state.node(&of_slot(state, &task.spec, task.slot).chain(of_group).find(is_leaving)?.holder?)?;
     let is_job = state.service(&task.service).is_none_or(|service| service.spec.mode.is_job());
     (holder.is_ready() && holder.availability == Availability::Drain && !is_job).then_some(holder)
 }

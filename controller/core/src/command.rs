@@ -275,6 +275,15 @@ pub enum Command {
         /// Now.
         at: Timestamp,
     },
+    /// Before an autoscaled service shrinks: the tasks that are to go get no new connections. Since generation 14.
+    DrainReplicas {
+        /// The service.
+        id: ServiceId,
+        /// Its version when this was decided.
+        version: u64,
+        /// The tasks in slots up to this get connections, also those that were draining.
+        keep: u32,
+    },
     /// Promotes the canary of an update, or fails the update.
     EndCanary {
         /// The service.

@@ -75,6 +75,12 @@ pub fn convergence(state: &State, service: &Service, since: Timestamp, now: Time
         return Convergence::Converged;
     }
     let change = Change::of(state, service, since);
+    if service.run_ended && service.run_timed_out && service.revised_at >= since {
+        return Convergence::failed("its run was stopped at its time limit".to_owned());
+    }
+    if service.run_ended && !change.job_is_done() {
+        return change.failure().unwrap_or(Convergence::Converged);
+    }
     let is_done = if service.spec.mode.is_job() { change.job_is_done() } else { change.runs() };
     if let Some(verdict) = is_done.then(|| change.closed_port()).flatten() {
         return verdict;

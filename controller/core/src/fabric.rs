@@ -13,6 +13,8 @@ use std::{
     sync::Arc,
 };
 
+use container_spec::{placeholder, task::STACK_LABEL};
+
 use crate::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
     object::{AttachedContainer, INGRESS, Network, NetworkAddress, Node, NodeStatus, Service, Task},
@@ -57,6 +59,10 @@ pub struct FabricService {
     pub names: Vec<FabricName>,
     /// Those that every node serves.
     pub ports: Vec<PublishedPort>,
+    /// `PROJECT-SERVICE`, by which Compose names its containers; empty outside of stacks.
+    pub compose_name: String,
+    /// See [`crate::ServiceSpec::may_sleep`].
+    pub may_sleep: bool,
 }
 
 /// A task that lives, or a plain container.
@@ -78,6 +84,14 @@ pub struct FabricTask {
     pub ports: Vec<PublishedPort>,
     /// By which others find a plain container.
     pub names: Vec<String>,
+    /// Of a task that has another than its short ID.
+    pub hostname: String,
+    /// See [`Task::is_starting`].
+    pub is_starting: bool,
+    /// See [`Task::is_draining`].
+    pub is_draining: bool,
+    /// See [`Task::awaits_port`].
+    pub awaits_port: bool,
 }
 
 /// What turns what a node knows into what it has to know. Nothing is in both lists of a kind.
@@ -317,7 +331,21 @@ fn fabric_service(state: &State, id: &ServiceId) -> Option<(FabricService, BTree
     let networks = places.iter().filter(|place| **place != EVERYWHERE);
     let names = networks.map(|network| FabricName::of(state, service, *network)).collect();
     let ports = mesh_ports(&service.spec.ports);
-    Some((FabricService { id: *id, name: service.spec.name.clone(), names, ports }, places))
+    let spec = &service.spec;
+    let in_project = spec.labels.get(STACK_LABEL).zip(spec.compose.as_ref());
+    let compose_name =
+        in_project.map(|(stack, compose)| format!("{stack}-{}", compose.name)).unwrap_or_default();
+    Some((
+        FabricService {
+            id: *id,
+            name: spec.name.clone(),
+            names,
+            ports,
+            compose_name,
+            may_sleep: spec.may_sleep(),
+        },
+        places,
+    ))
 }
 
 fn fabric_task(state: &State, id: &TaskId) -> Option<FabricTask> {
@@ -326,7 +354,27 @@ fn fabric_task(state: &State, id: &TaskId) -> Option<FabricTask> {
     }
     // Who still talks to one that was replaced because its node is silent would wait for ever; so it is as one that has ended.
     let is_there = |task: &&Arc<Task>| !task.held_addresses().is_empty() && !state.is_out_of_service(task);
-    FabricTask::of(state.task(id).filter(is_there)?)
+    FabricTask::of(state, state.task(id).filter(is_there)?)
+}
+
+/// As its agent fills it in.
+fn hostname(state: &State, task: &Task) -> String {
+    let mut name = task.spec.container.hostname.clone();
+    if name.contains("{{")
+        && let Some(node) = task.node.and_then(|id| state.node(&id))
+    {
+        let values = [
+            (".Service.ID", task.service.to_string()),
+            (".Service.Name", task.spec.service_name.clone()),
+            (".Node.ID", node.id.to_string()),
+            (".Node.Hostname", node.name.clone()),
+            (".Task.ID", task.id.to_string()),
+            (".Task.Name", format!("{}.{}", task.name(), task.id)),
+            (".Task.Slot", task.slot.to_string()),
+        ];
+        placeholder::fill(&mut name, &values);
+    }
+    name
 }
 
 fn mesh_ports(ports: &[PublishedPort]) -> Vec<PublishedPort> {
@@ -363,7 +411,7 @@ impl FabricTask {
         self.addresses.iter().map(|held| held.network).chain((!self.ports.is_empty()).then_some(EVERYWHERE))
     }
 
-    fn of(task: &Task) -> Option<Self> {
+    fn of(state: &State, task: &Task) -> Option<Self> {
         Some(Self {
             id: task.id,
             service: Some(task.service),
@@ -373,6 +421,10 @@ impl FabricTask {
             ready: task.takes_connections(),
             ports: mesh_ports(&task.spec.ports),
             names: Vec::new(),
+            hostname: hostname(state, task),
+            is_starting: task.is_starting(),
+            is_draining: task.is_draining,
+            awaits_port: task.awaits_port(),
         })
     }
 }
@@ -388,6 +440,10 @@ impl From<&AttachedContainer> for FabricTask {
             ready: true,
             ports: Vec::new(),
             names: container.names.clone(),
+            hostname: String::new(),
+            is_starting: false,
+            is_draining: false,
+            awaits_port: false,
         }
     }
 }

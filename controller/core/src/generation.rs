@@ -16,7 +16,10 @@ use crate::{
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 13;
+pub const GENERATION: u32 = 14;
+
+/// The first generation that knows colocation, hooks, Compose's names, the runs of jobs, and draining before scaling down.
+pub const COMPOSE: u32 = 14;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +50,8 @@ impl Command {
             Self::ChangeAlerts { .. } => 9,
             // Only for a service whose policy all controllers have accepted. One that is joining must not delay a wake-up.
             Self::ScaleService { .. } => 0,
+            // The leader asks `State::is_upgraded_to` instead.
+            Self::DrainReplicas { .. } => 0,
             // Only after all controllers have accepted the settings or the rule. One that is joining must not stop pushes.
             Self::ChangeRegistry { change, .. }
                 if matches!(**change, registry::Change::Edit { .. } | registry::Change::Copies { .. }) =>
@@ -54,6 +59,11 @@ impl Command {
                 0
             }
             Self::ChangeTrust { change: trust::Change::Verified(..), .. } => 0,
+            Self::ChangeTrust { change: trust::Change::SetRule(rule), .. }
+                if rule.signers().iter().any(|signer| !signer.predicate().is_empty()) =>
+            {
+                COMPOSE
+            }
             Self::ChangeRegistry { .. } | Self::ChangeTrust { .. } | Self::FollowTag { .. } => {
                 registry::GENERATION
             }
@@ -148,32 +158,44 @@ impl State {
     /// said its generation yet does not stop that: what agents report meanwhile would be lost.
     #[must_use]
     pub fn records_volumes(&self) -> bool {
-        self.controllers().all(|controller| !(1..6).contains(&controller.release.generation))
+        self.records(6)
     }
 
     /// The same for the ports of tasks that routes lead to.
     #[must_use]
     pub fn records_route_ports(&self) -> bool {
-        self.controllers().all(|controller| !(1..7).contains(&controller.release.generation))
+        self.records(7)
     }
 
     /// The same for cluster volumes.
     #[must_use]
     pub fn records_cluster_volumes(&self) -> bool {
-        self.controllers().all(|controller| !(1..8).contains(&controller.release.generation))
+        self.records(8)
     }
 
     /// The same for the IDs and owners of all volumes, and for what nodes say of their disks.
     #[must_use]
     pub fn records_disks(&self) -> bool {
-        self.controllers()
-            .all(|controller| !(1..protection::GENERATION).contains(&controller.release.generation))
+        self.records(protection::GENERATION)
     }
 
     /// The same for alerts.
     #[must_use]
     pub fn records_alerts(&self) -> bool {
-        self.controllers().all(|controller| !(1..9).contains(&controller.release.generation))
+        self.records(9)
+    }
+
+    /// Whether no controller has said that it is older than `generation`.
+    #[must_use]
+    pub fn records(&self, generation: u32) -> bool {
+        self.controllers().all(|controller| !(1..generation).contains(&controller.release.generation))
+    }
+
+    /// The same, and the agents of all nodes that are up know it too.
+    #[must_use]
+    pub fn is_upgraded_to(&self, generation: u32) -> bool {
+        self.records(generation)
+            && self.nodes().all(|node| !node.is_ready() || node.description.agent_generation >= generation)
     }
 
     /// A controller that does not know this generation, or has not said so yet.

@@ -66,7 +66,11 @@ pub fn holders_first(state: &State) -> Vec<&Arc<Node>> {
 /// Every image that services and stacks run, mount or can roll back to, with its digest where that is known.
 pub fn of_revisions(state: &State) -> impl Iterator<Item = String> {
     revisions(state).flat_map(|(container, options, digest)| {
-        options.mounted_images().cloned().chain([with_digest(&container.image, digest)])
+        options
+            .mounted_images()
+            .chain(container.archive_images())
+            .cloned()
+            .chain([with_digest(&container.image, digest)])
     })
 }
 
@@ -103,6 +107,11 @@ fn templates<'a>(state: &State, service: &'a Service) -> impl Iterator<Item = &'
 
 /// The distributed images that a container runs or mounts.
 fn distributed<'a>(container: &'a ContainerSpec, options: &'a Options) -> impl Iterator<Item = &'a String> {
-    let named = options.mounts.iter().map(|mount| &mount.source).chain([&container.image]);
+    let named = options
+        .mounts
+        .iter()
+        .map(|mount| &mount.source)
+        .chain([&container.image])
+        .chain(container.archive_images());
     named.filter(|image| registry(image) == CLUSTER && image.contains('@'))
 }

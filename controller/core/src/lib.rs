@@ -25,6 +25,7 @@ pub mod assign;
 pub mod certificates;
 pub mod check;
 pub mod cluster_volume;
+pub mod colocation;
 pub mod command;
 pub mod control;
 pub mod convergence;

@@ -86,6 +86,8 @@ pub fn spec(origin: &Service, id: &ServiceId, overrides: &Overrides, place: Plac
         health: Some(Healthcheck { test: vec!["NONE".to_owned()], ..Healthcheck::default() }),
         terminal: overrides.terminal,
         stdin: overrides.stdin,
+        post_start: Vec::new(),
+        pre_stop: Vec::new(),
         ..TaskOptions::clone(&origin.spec.options)
     };
     options.isolation.publish_all = false;
@@ -104,7 +106,10 @@ pub fn spec(origin: &Service, id: &ServiceId, overrides: &Overrides, place: Plac
         placeholder::fill(text, &values);
     }
 
-    let without_aliases = |joined: &ServiceNetwork| ServiceNetwork { aliases: Vec::new(), ..joined.clone() };
+    let without_aliases = |joined: &ServiceNetwork| ServiceNetwork {
+        network: joined.network.clone(),
+        ..ServiceNetwork::default()
+    };
     ServiceSpec {
         name: name(&origin.spec.name, id),
         labels: [(LABEL.to_owned(), origin.spec.name.clone())].into(),
@@ -115,6 +120,7 @@ pub fn spec(origin: &Service, id: &ServiceId, overrides: &Overrides, place: Plac
         restart: RestartPolicy { condition: RestartCondition::Never, ..RestartPolicy::default() },
         networks: origin.spec.networks.iter().map(without_aliases).collect(),
         endpoint_mode: EndpointMode::Dnsrr,
+        affinity: origin.spec.affinity.clone(),
         ..ServiceSpec::default()
     }
 }

@@ -86,7 +86,9 @@ fn of_service(state: &State, like: &Assignment) -> Vec<ImagePeer> {
         has_image: having.contains(&node.id),
     };
     let mut peers: Vec<_> = ready.take(MAX_PEERS).map(peer).collect();
-    if crate::spec::registry(&like.spec.container.image) == CLUSTER {
+    if crate::spec::registry(&like.spec.container.image) == CLUSTER
+        || like.spec.container.archive_images().next().is_some()
+    {
         // `ctl` stores images on the nodes that joined first.
         let is_new = |id: &NodeId| peers.iter().all(|peer| peer.node != *id);
         let mut others: Vec<_> = state.nodes().filter(|node| node.is_ready() && is_new(&node.id)).collect();

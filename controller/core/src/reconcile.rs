@@ -1,16 +1,18 @@
 //! The reconcilers: each compares what is wanted with what is, in one `plan` function.
 //!
 //! They run in a fixed order over the services that were touched, each seeing what the ones before it decided:
-//! `volumes`, `update`, `drain`, `replicated`, `restart`, `job`, `reaper`; `node_health` comes before all of them, the
+//! `volumes`, `joined`, `update`, `drain`, `replicated`, `restart`, `job`, `reaper`; `node_health` comes before all of them, the
 //! scheduler after.
 
 pub mod drain;
 pub mod job;
+pub mod joined;
 pub mod node_health;
 pub mod reaper;
 mod replace;
 pub mod replicated;
 pub mod restart;
+mod scheduled;
 mod slot;
 pub mod update;
 pub mod volumes;
@@ -37,5 +39,13 @@ impl Outcome {
 pub type Reconciler = fn(&View, Timestamp, &mut Ids) -> Outcome;
 
 /// In the order they run.
-pub const RECONCILERS: [Reconciler; 7] =
-    [volumes::plan, update::plan, drain::plan, replicated::plan, restart::plan, job::plan, reaper::plan];
+pub const RECONCILERS: [Reconciler; 8] = [
+    volumes::plan,
+    joined::plan,
+    update::plan,
+    drain::plan,
+    replicated::plan,
+    restart::plan,
+    job::plan,
+    reaper::plan,
+];

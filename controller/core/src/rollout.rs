@@ -7,6 +7,7 @@
 //! undo:       └► remove new services ► restore the changed ones ► remove new networks and files
 //! ```
 
+pub mod first_start;
 pub mod handover;
 pub mod step;
 
@@ -54,7 +55,7 @@ pub enum Next<'a> {
     Release(Vec<Command>),
     /// Remove services that are no longer part of it.
     Remove(Vec<Command>),
-    /// Turn back, for this reason.
+    /// It has failed for this reason: turn back, unless it is the first deploy.
     Undo(String),
     /// It is done.
     Finish {
@@ -89,12 +90,18 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
         _ => None,
     };
     let problems: Vec<String> = verdicts.iter().filter_map(failure).collect();
-    if let Some(reason) = problems.first().filter(|_| !is_undo) {
-        return Some(Next::Undo(reason.clone()));
+    let failed = problems.first().filter(|_| !is_undo).map(|reason| Next::Undo(reason.clone()));
+    // A first deploy still starts all that does not depend on what has failed.
+    if failed.is_some() && (rollout.pending.is_empty() || !first_start::is_first_deploy(state, stack)) {
+        return failed;
     }
     let is_met = |dependency: &Dependency| {
         let name = dependency.service.as_str();
-        let is_waiting = matches!(verdicts.get(name), Some(Convergence::Waiting { .. }));
+        let is_waiting = match verdicts.get(name) {
+            Some(Convergence::Waiting { .. }) => true,
+            Some(Convergence::Failed { .. }) => !is_undo,
+            _ => false,
+        };
         !rollout.pending.contains(name)
             && (!is_waiting || dependency.started_is_enough && has_started(state, name))
     };
@@ -109,16 +116,10 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
     if !due.is_empty() {
         return Some(Next::Apply(due));
     }
-    let waiting = verdicts.iter().filter_map(|(name, verdict)| match verdict {
-        Convergence::Waiting { message, .. } if message.is_empty() => Some((*name).to_owned()),
-        Convergence::Waiting { message, .. } => Some(format!("{name}: {message}")),
-        _ => None,
-    });
-    let mut waiting: Vec<String> = waiting.collect();
-    if waiting.len() > MAX_NAMED {
-        let more = waiting.split_off(MAX_NAMED).len();
-        waiting.push(format!("and {more} more"));
+    if failed.is_some() && !first_start::can_start_more(rollout, content, &verdicts, is_met) {
+        return failed;
     }
+    let waiting = awaited(&verdicts);
     if !waiting.is_empty() {
         return Some(Next::Wait(waiting.join("; ")));
     }
@@ -132,6 +133,21 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
         return Some(Next::Wait("tasks of removed services are stopping".to_owned()));
     }
     Some(Next::Finish { cleanup: cleanup(state, stack, content), problems })
+}
+
+/// The services that are on their way, in words.
+fn awaited(verdicts: &BTreeMap<&str, Convergence>) -> Vec<String> {
+    let waiting = verdicts.iter().filter_map(|(name, verdict)| match verdict {
+        Convergence::Waiting { message, .. } if message.is_empty() => Some((*name).to_owned()),
+        Convergence::Waiting { message, .. } => Some(format!("{name}: {message}")),
+        _ => None,
+    });
+    let mut waiting: Vec<String> = waiting.collect();
+    if waiting.len() > MAX_NAMED {
+        let more = waiting.split_off(MAX_NAMED).len();
+        waiting.push(format!("and {more} more"));
+    }
+    waiting
 }
 
 /// Nothing else moves, and these services wait for ports or volumes: their holders are to be removed, depend on them, or want
@@ -187,7 +203,15 @@ fn verdicts<'a>(
             return failed("it was removed during the deploy".to_owned());
         };
         let timeout = service.spec.update.progress();
-        match convergence(state, service, since, now) {
+        let verdict = match convergence(state, service, since, now) {
+            Convergence::Failed { reason, .. }
+                if first_start::may_recover(state, rollout, service, since) =>
+            {
+                Convergence::Waiting { message: format!("restarting: {reason}"), until: None }
+            }
+            verdict => verdict,
+        };
+        match verdict {
             // The tasks that come back need the routes that they had.
             Convergence::Waiting { .. } if returns_to_other_ports(service, rollout, since) => {
                 failed(format!("the update was rolled back: {}", service.update.message))
@@ -250,7 +274,10 @@ fn has_started(state: &State, name: &str) -> bool {
     state.service_by_name(name).is_some_and(|service| {
         let mut current =
             state.tasks_of_service(&service.id).filter(|task| task.spec_version == service.spec_version);
-        current.any(|task| (TaskState::Starting..=TaskState::Complete).contains(&task.state))
+        current.any(|task| {
+            (TaskState::Starting..=TaskState::Complete).contains(&task.state)
+                || first_start::has_crashed(task)
+        })
     })
 }
 

@@ -93,8 +93,8 @@ impl State {
     }
 }
 
-/// A warning if one of the `changed` services has a route or port that competes with a port or route of any service.
-/// It is no refusal, because only agents know where their routers listen.
+/// A warning if one of the `changed` services makes routers and a service share port 80 or 443. Only agents know where
+/// their routers listen.
 #[must_use]
 pub fn port_warning<'a>(
     changed: &[&'a ServiceSpec],
@@ -103,7 +103,7 @@ pub fn port_warning<'a>(
     let port = |spec: &ServiceSpec| {
         [80, 443].into_iter().find(|number| {
             let routers = PublishedPort { published: *number, ..PublishedPort::default() };
-            spec.ports.iter().any(|port| port.is_mesh() && port.overlaps(&routers))
+            spec.ports.iter().any(|port| port.overlaps(&routers))
         })
     };
     let has_routes = changed.iter().any(|spec| !spec.routes.is_empty());
@@ -112,7 +112,14 @@ pub fn port_warning<'a>(
     }
     let all: Vec<_> = changed.iter().copied().chain(others).collect();
     let route = all.iter().find_map(|spec| spec.routes.first())?.address();
-    let (service, port) = all.iter().find_map(|spec| Some((&spec.name, port(spec)?)))?;
+    let (spec, port) = all.iter().find_map(|spec| Some((spec, port(spec)?)))?;
+    let service = &spec.name;
+    if spec.ports.iter().any(|own| own.published == port && own.count() == 1 && own.address.is_none()) {
+        return Some(format!(
+            "service {service} shares port {port} with routes such as {route}: routers pass it all other host names, \
+             so its clients seem to come from a private address; over HTTP, theirs is in X-Forwarded-For"
+        ));
+    }
     Some(format!(
         "service {service} publishes port {port}, which routers need for routes such as {route}; only one of them will \
          answer there. Give that service a route instead, or move the routers (agent --router-http, --router-https)"
@@ -208,7 +215,7 @@ fn targets_among<'a>(
     };
     tasks
         .filter(|task| !task.route_ports.closed.contains(&port))
-        .filter(|task| task.takes_connections() && !state.is_out_of_service(task))
+        .filter(|task| task.takes_connections() && !task.is_draining && !state.is_out_of_service(task))
         .filter_map(target)
         .collect()
 }

@@ -210,6 +210,7 @@ pub(crate) fn refusal_of_group(
     for user in &group.users {
         let mut need = Need::of_slot(state, &user.service.template, user.service, user.slot);
         need.volumes.retain(|volume| !group.names.contains(&volume.name));
+        need.beside = None;
         if let Some(reason) = filter::mismatch(node, &need) {
             return Some(reason);
         }

@@ -1,5 +1,6 @@
 //! What people ask for: the specification of a service, plain data until [`ServiceSpec::validate`] has passed it.
 
+mod compose;
 pub mod constraint;
 mod container;
 mod file;
@@ -20,6 +21,7 @@ mod validate;
 pub(crate) use self::file::check_name as check_file_name;
 pub(crate) use self::validate::labels as check_labels;
 pub use self::{
+    compose::{Affinity, ComposeService},
     constraint::Constraint,
     container::ContainerSpec,
     file::{FileKind, ServiceFile},

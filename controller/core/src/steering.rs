@@ -10,11 +10,13 @@
 
 mod autoscale;
 mod canary;
+mod drain;
 mod load;
 
+use std::collections::BTreeSet;
 use std::{collections::BTreeMap, time::Duration};
 
-use container_spec::autoscale::{Autoscale, Metric};
+use container_spec::autoscale::Metric;
 
 pub use self::load::{CanaryCounts, RouteLoad, Sample, TaskLoad};
 use self::{autoscale::Autoscaler, canary::Trial, load::Samples};
@@ -42,13 +44,15 @@ pub struct Query {
     pub asks_router: bool,
     /// The CPU usage of these tasks, and their gauges.
     pub tasks: Vec<(TaskId, Option<Metric>)>,
+    /// Those of them whose connections are counted too.
+    pub connections: BTreeSet<TaskId>,
 }
 
 /// Whether routers are to count the requests of a service for [`Steering`].
 #[must_use]
 pub fn counts_requests(service: &Service) -> bool {
-    service.spec.autoscale.as_ref().is_some_and(Autoscale::counts_requests)
-        || service.active_canary().is_some() && service.spec.route_to_tasks().is_some()
+    (service.spec.autoscale.is_some() || service.active_canary().is_some())
+        && service.spec.route_to_tasks().is_some()
 }
 
 /// The nodes that have something to measure. A service that sleeps needs none.
@@ -56,16 +60,18 @@ pub fn counts_requests(service: &Service) -> bool {
 pub fn queries(state: &State) -> BTreeMap<NodeId, Query> {
     let mut queries: BTreeMap<NodeId, Query> = BTreeMap::new();
     if state.services().any(|service| counts_requests(service) && !service.spec.is_asleep()) {
-        queries.extend(routers(state).map(|node| (node.id, Query { asks_router: true, tasks: Vec::new() })));
+        queries.extend(routers(state).map(|node| (node.id, Query { asks_router: true, ..Query::default() })));
     }
     for service in state.services() {
-        let policy = service.spec.autoscale.as_ref();
-        let Some(policy) = policy.filter(|policy| policy.cpu.is_some() || policy.metric.is_some()) else {
-            continue;
-        };
+        let Some(policy) = &service.spec.autoscale else { continue };
         for task in state.tasks_of_service(&service.id).filter(|task| task.takes_connections()) {
             let Some(node) = task.node else { continue };
-            queries.entry(node).or_default().tasks.push((task.id, policy.metric.clone()));
+            let counts_connections = task.is_draining || policy.min == 0;
+            if counts_connections || policy.cpu.is_some() || policy.metric.is_some() {
+                let query = queries.entry(node).or_default();
+                query.tasks.push((task.id, policy.metric.clone()));
+                query.connections.extend(counts_connections.then_some(task.id));
+            }
         }
     }
     queries
@@ -122,8 +128,8 @@ impl Steering {
             } else if let Some(policy) = &service.spec.autoscale {
                 let known = autoscalers.remove(&service.id).filter(|known| known.policy == *policy);
                 let mut autoscaler = known.unwrap_or_else(|| Autoscaler::new(policy, now));
-                let load = self.samples.load(state, service, policy, now);
-                commands.extend(autoscaler.step(state, service, load, now));
+
+                commands.extend(autoscaler.step(state, service, &self.samples, now));
                 self.autoscalers.insert(service.id, autoscaler);
             }
             if service.active_canary().is_some() {

@@ -106,7 +106,7 @@ pub(crate) fn apply(state: &mut State, change: &Change, at: Timestamp) -> Result
         Change::SetRoot(root) => {
             trust.trusted_root = root;
             for (signers, _) in trust.signers.values_mut() {
-                signers.retain(|signer| matches!(signer, Signer::Key { .. }));
+                signers.retain(|signer| matches!(signer.author(), Signer::Key { .. }));
             }
         }
         Change::Verified(image, signers) => {

@@ -182,9 +182,26 @@ pub fn pinning(state: &State, service: &Service, spec: &TaskSpec, slot: u32) -> 
         let owned = cluster_volume::of_slot(state, spec, slot).filter(|_| !service.spec.mode.is_global());
         return owned.map(|volume| Arc::new(volume.placement(""))).collect();
     };
-    let named = sources(&spec.service_name, &spec.options, slot).filter(Source::pins);
+    let mut volumes = of_slot(state, stack, &spec.service_name, &spec.options, slot);
+    let mut of_group = crate::colocation::volumes(state, &service.spec).unwrap_or_default();
+    of_group.retain(|volume| !volumes.contains(volume));
+    volumes.append(&mut of_group);
+    volumes
+}
+
+/// Those that the slot mounts itself.
+pub(crate) fn of_slot(
+    state: &State,
+    stack: &str,
+    service: &str,
+    options: &Options,
+    slot: u32,
+) -> Vec<Arc<Volume>> {
+    let named = sources(service, options, slot).filter(Source::pins);
     let named = named.filter_map(|source| locate(state, stack, &source.name));
-    let anonymous = anonymous(state, spec, slot).filter(|volume| volume.stack == stack);
+    let anonymous = state
+        .slot_volumes(service, slot)
+        .filter(|volume| volume.stack == stack && !is_covered(state, volume, options));
     let mut volumes: Vec<_> =
         named.chain(anonymous.cloned()).filter(|volume| !volume.nodes.is_empty()).collect();
     volumes.dedup();
@@ -221,6 +238,19 @@ pub(crate) fn claims(state: &State, task: &Task, node: &Node) -> Vec<Volume> {
         },
     };
     names.into_iter().filter(|name| state.volume(stack, name).is_none()).map(claim).collect()
+}
+
+/// Whether a task's node may create a path: the stack has never had data there.
+pub(crate) fn is_new_path(state: &State, stack: &str, task: &Task, path: &str) -> bool {
+    let had_it = |other: &Arc<Task>| {
+        other.node == task.node
+            && other.running_since.is_some()
+            && sources_of(other).any(|source| source.name == path)
+    };
+    match state.volume(stack, path) {
+        Some(record) => record.is_new,
+        None => !state.tasks_in_slot(&task.service, task.slot).any(had_it),
+    }
 }
 
 /// The tasks that mount or mounted a volume on its nodes, also those of services that were removed.
@@ -282,8 +312,12 @@ pub fn is_only_writer(state: &State, service: &Service, task: &Task) -> bool {
 #[must_use]
 pub fn last_node(state: &State, task: &Task) -> Option<NodeId> {
     let earlier = || state.tasks_in_slot(&task.service, task.slot).filter(|other| other.was_prepared());
+    let is_colocated =
+        state.service(&task.service).is_some_and(|service| !service.spec.affinity.group.is_empty());
     // Somebody asked for it to leave.
-    if !has_local_state(&task.spec) || earlier().any(|other| other.moves && other.is_wanted()) {
+    if !(has_local_state(&task.spec) || is_colocated)
+        || earlier().any(|other| other.moves && other.is_wanted())
+    {
         return None;
     }
     let before_records = || earlier().max_by_key(|other| other.made_in)?.node;

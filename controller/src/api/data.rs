@@ -8,6 +8,7 @@ use std::time::Duration;
 use container_spec::mount::{Kind, Mount};
 use controller_core::volume::survey::{self, Answers, Found, Survey};
 use controller_core::{Node, Order, ServiceSpec, State, cluster_volume, steering, volume};
+use controller_core::{colocation, generation};
 use proto::v1::{self, volumes_client::VolumesClient};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -50,6 +51,9 @@ pub(super) fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiE
             "the agent of node {name} is too old for autoscaling and for a canary's error rate; upgrade it first"
         )));
     }
+    if spec.needs_compose_agents() && !state.is_upgraded_to(generation::COMPOSE) {
+        return Err(ApiError::Precondition("hooks, shared namespaces and large project folders need current agents and controllers; finish the upgrade first".to_owned()));
+    }
     // While controllers are behind, their own refusal is the one to act on.
     match outdated_node(state).filter(|_| spec.needs_new_agents() && state.generation() >= 6) {
         Some(node) => Err(ApiError::Precondition(format!(
@@ -63,7 +67,7 @@ pub(super) fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiE
 
 /// Finds the data of a stack that is to have these services. During an upgrade nodes cannot be asked, and tasks keep to
 /// what the cluster knows.
-pub(super) async fn survey(
+async fn survey(
     context: &Context,
     state: &State,
     stack: &str,
@@ -74,6 +78,22 @@ pub(super) async fn survey(
     }
     let answers = ask(context, state, survey::questions(specs), survey::plugins(specs)).await;
     survey::survey(state, stack, specs, &answers).map_err(ApiError::Precondition)
+}
+
+/// As [`survey`], for a deploy: also decides which services share a node.
+pub(super) async fn place(
+    context: &Context,
+    state: &State,
+    stack: &str,
+    specs: &mut Vec<ServiceSpec>,
+) -> Result<Survey, ApiError> {
+    let all = Vec::from_iter(&*specs);
+    if !state.is_upgraded_to(generation::COMPOSE) {
+        return survey(context, state, stack, &all).await;
+    }
+    let questions = &survey::questions(&all) | &survey::further_questions(&all);
+    let answers = ask(context, state, questions, survey::plugins(&all)).await;
+    colocation::plan::survey(state, stack, specs, &answers).map_err(ApiError::Precondition)
 }
 
 /// For a change of one service of a stack by hand: finds data that it mounts and the cluster has no record of.

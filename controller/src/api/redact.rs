@@ -27,12 +27,14 @@ pub(super) fn stack(stack: &mut v1::Stack) {
 pub(super) fn service(service: &mut v1::Service) {
     for spec in service.spec.iter_mut().chain(service.previous_spec.as_deref_mut()) {
         spec.container.iter_mut().for_each(container);
+        spec.options.iter_mut().for_each(hooks);
         json(&mut spec.docker_spec);
     }
 }
 
 pub(super) fn revision(revision: &mut v1::Revision) {
     revision.container.iter_mut().for_each(container);
+    revision.options.iter_mut().for_each(hooks);
     json(&mut revision.docker_spec);
 }
 
@@ -41,6 +43,15 @@ fn container(container: &mut v1::ContainerSpec) {
     if let Some(token) = container.logging.as_mut().and_then(|logging| logging.options.get_mut(TOKEN)) {
         HIDDEN.clone_into(token);
     }
+}
+
+fn hooks(options: &mut v1::TaskOptions) {
+    options
+        .post_start
+        .iter_mut()
+        .chain(&mut options.pre_stop)
+        .flat_map(|hook| &mut hook.env)
+        .for_each(variable);
 }
 
 fn variable(entry: &mut String) {

@@ -26,6 +26,7 @@ pub(super) async fn create(
     access::check_spec(&context.store.state(), caller, request.spec.as_ref(), None)?;
     let state = context.store.state();
     let mut spec = convert::service_spec(&state, request.spec, None)?;
+    check_namespaces(&spec, None)?;
     data::check_agents(&state, &spec)?;
     route_check::check(&context.ca, &state, &state, &spec)?;
     data::locate(context, &state, &spec).await?;
@@ -54,6 +55,7 @@ pub(super) async fn update(
     let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
     access::check_spec(&state, caller, request.spec.as_ref(), same)?;
     let mut spec = convert::service_spec(&state, request.spec, Some(&before.spec))?;
+    check_namespaces(&spec, Some(&before.spec))?;
     one_off::check_update(&before.spec, &spec)?;
     // A stale request has the replicas of an earlier step, and is refused as stale.
     let ignored = if request.version == before.version { check_replicas(&before.spec, &spec)? } else { None };
@@ -79,6 +81,18 @@ pub(super) async fn update(
     let command = Command::UpdateService { id, version, spec, source, trace, at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })
+}
+
+/// Only a deploy puts services that share namespaces on one node.
+fn check_namespaces(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), ApiError> {
+    let had =
+        |name: &String| before.is_some_and(|before| before.options.joined_services().any(|old| old == name));
+    if spec.options.joined_services().all(had) {
+        return Ok(());
+    }
+    let rule = "a service's task cannot join the network, PID or IPC namespace of another container; put both into a \
+                Compose file, with service:NAME".to_owned();
+    Err(controller_core::SpecError { field: "spec.options".to_owned(), rule }.into())
 }
 
 /// Refuses to scale an autoscaled service by hand. Among other changes, another number of replicas is only warned of.

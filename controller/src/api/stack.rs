@@ -1,7 +1,9 @@
 //! The Stacks service. A change is planned and checked as a whole here; `crate::stack` carries it out.
 
+mod compose;
 mod content;
 mod describe;
+mod folders;
 mod plan;
 
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
 use proto::v1::{self, stacks_server::Stacks};
+use tokio::sync::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -33,12 +36,14 @@ const ATTEMPTS: usize = 10;
 #[derive(Clone, Debug)]
 pub(crate) struct StacksApi {
     context: Context,
+    /// Held from choosing subnets and ports until they are in the log.
+    allocating: Arc<Mutex<()>>,
 }
 
 impl StacksApi {
     /// Serves from these parts.
     pub(crate) fn new(context: Context) -> Self {
-        Self { context }
+        Self { context, allocating: Arc::default() }
     }
 }
 
@@ -61,6 +66,7 @@ impl Stacks for StacksApi {
             volumes: plan.data.places,
             knows_autoscale: true,
             knows_follow: true,
+            generation: controller_core::GENERATION,
         }))
     }
 
@@ -69,7 +75,7 @@ impl Stacks for StacksApi {
         request: Request<v1::ChangeStackRequest>,
     ) -> Result<Response<v1::ChangeStackResponse>, Status> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(change(&self.context, &caller, request.get_ref()).await?))
+        Ok(Response::new(change(&self.context, &self.allocating, &caller, request.get_ref()).await?))
     }
 
     async fn cancel_deploy(
@@ -167,16 +173,21 @@ fn find(state: &State, name: &str) -> Result<Arc<Stack>, ApiError> {
 /// plan stale before it is stored; then it is made again.
 async fn change(
     context: &Context,
+    allocating: &Mutex<()>,
     caller: &Caller,
     request: &v1::ChangeStackRequest,
 ) -> Result<v1::ChangeStackResponse, Status> {
     let change = request.change.clone().unwrap_or_default();
     let name = &change.stack;
     for _ in 0..ATTEMPTS {
-        let plan = plan::plan(context, caller, change.clone()).await?;
+        let mut plan = plan::plan(context, caller, change.clone()).await?;
         if request.version.is_some_and(|planned| planned != plan.version) {
             let why = format!("stack {name} was changed by somebody else meanwhile; look at the new plan");
             return Err(Status::aborted(why));
+        }
+        let _allocating = allocating.lock().await;
+        if !plan.refresh(context)? {
+            continue;
         }
         match begin(context, caller, plan).await {
             Err(ApiError::Propose(ProposeError::Refused(Refusal::Stale { .. }))) => {}

@@ -93,8 +93,10 @@ fn checked(asked: Option<Asked>) -> Result<Change, String> {
             let mut rule = Rule::from(rule);
             if let Requirement::Signed(signers) = &mut rule.requirement {
                 for signer in signers {
-                    if let Signer::Key { pem, .. } = signer {
-                        *signer = signatures::public_key(pem).map_err(|why| format!("key: {why}"))?;
+                    if let Signer::Key { pem, .. } = signer.author() {
+                        *signer = signatures::public_key(pem)
+                            .map_err(|why| format!("key: {why}"))?
+                            .attesting(signer.predicate());
                     }
                 }
             }

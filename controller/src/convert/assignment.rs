@@ -68,10 +68,25 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         volumes: assignment.volumes.clone(),
         route_ports: assignment.route_ports.iter().copied().map(u32::from).collect(),
         port_timeout_ms: u64::try_from(assignment.port_timeout.as_millis()).unwrap_or(u64::MAX),
-        stack: assignment.stack.clone().map(|StackRules { strict, waits_for_health, names }| {
-            v1::StackRules { strict, waits_for_health, names }
-        }),
+        stack: assignment.stack.clone().map(stack_rules),
+        joined_tasks: assignment
+            .joined
+            .iter()
+            .map(|(service, task)| (service.clone(), task.to_string()))
+            .collect(),
         revision: assignment.revision,
+    }
+}
+
+fn stack_rules(rules: StackRules) -> v1::StackRules {
+    v1::StackRules {
+        strict: rules.strict,
+        waits_for_health: rules.waits_for_health,
+        names: rules.names,
+        compose_service: rules.compose_service,
+        container_name: rules.container_name,
+        new_paths: rules.new_paths,
+        is_first_start: rules.is_first_start,
     }
 }
 

@@ -69,6 +69,8 @@ fn service(service: &FabricService) -> v1::FabricService {
         name: service.name.clone(),
         names: service.names.iter().map(name).collect(),
         ports: ports(&service.ports),
+        compose_name: service.compose_name.clone(),
+        may_sleep: service.may_sleep,
     }
 }
 
@@ -82,5 +84,9 @@ fn task(task: &FabricTask) -> v1::FabricTask {
         ready: task.ready,
         ports: ports(&task.ports),
         names: task.names.clone(),
+        hostname: task.hostname.clone(),
+        is_starting: task.is_starting,
+        is_draining: task.is_draining,
+        awaits_port: task.awaits_port,
     }
 }

@@ -60,6 +60,7 @@ pub(super) fn from_wire(index: usize, file: v1::ServiceFile) -> Result<ServiceFi
         gid: file.gid,
         mode: file.mode,
         variable: file.variable,
+        image: file.image,
         is_archive: file.is_archive,
     })
 }
@@ -70,6 +71,7 @@ pub(super) fn to_wire(file: &ServiceFile) -> v1::ServiceFile {
         source: file.source.clone(),
         version: file.version.unwrap_or_default(),
         variable: file.variable.clone(),
+        image: file.image.clone(),
         is_archive: file.is_archive,
         target: file.target.clone(),
         uid: file.uid,

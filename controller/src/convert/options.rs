@@ -127,6 +127,8 @@ mod tests {
             sysctls: pairs("net.core.somaxconn"),
         };
         v1::TaskOptions {
+            post_start: Vec::new(),
+            pre_stop: Vec::new(),
             health: Some(health()),
             mounts,
             isolation: Some(Box::new(isolation)),

@@ -32,8 +32,22 @@ pub(crate) fn service_spec(
         given.autoscale = given.autoscale.or_else(|| before.autoscale.as_ref().map(ToString::to_string));
         given.follow = given.follow.or_else(|| before.follow.as_ref().map(ToString::to_string));
         given.canary = given.canary.or_else(|| before.canary.as_ref().map(ToString::to_string));
+        given.run_timeout_seconds =
+            given.run_timeout_seconds.or(before.run_timeout_seconds.filter(|_| given.schedule.is_some()));
     }
     let mut spec = from_wire(given)?;
+    if let Some(before) = before {
+        spec.compose.clone_from(&before.compose);
+        spec.affinity.clone_from(&before.affinity);
+        for file in spec.container.files.iter_mut().filter(|file| file.is_archive && file.image.is_empty()) {
+            let same = before
+                .container
+                .files
+                .iter()
+                .find(|old| old.source == file.source && old.version == file.version);
+            file.image = same.map(|old| old.image.clone()).unwrap_or_default();
+        }
+    }
     if let Some(before) = before.filter(|before| before.container.image == spec.container.image) {
         spec.container.architectures.clone_from(&before.container.architectures);
     }
@@ -81,13 +95,16 @@ fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
         container: container_from_wire(container)?,
         ports: ports.map(|(index, port)| port_from_wire(index, &port)).collect::<Result<_, _>>()?,
         update: update("update", spec.update)?,
-        networks: spec.networks.into_iter().map(network_from_wire).collect(),
+        networks: spec.networks.into_iter().map(network_from_wire).collect::<Result<_, _>>()?,
         endpoint_mode,
         routes: routes.collect::<Result<_, _>>().map_err(|error| broken("spec.routes", error.rule))?,
         mode: policy::mode_from_wire(spec.mode)?,
         max_concurrent: spec.max_concurrent,
         schedule: spec.schedule.map(policy::schedule_from_wire),
         options: Options::default(),
+        run_timeout_seconds: spec.run_timeout_seconds.filter(|seconds| *seconds != 0),
+        compose: None,
+        affinity: controller_core::spec::Affinity::default(),
         force: spec.force,
         rollback: update("rollback", spec.rollback)?,
         restart: spec.restart.map(policy::restart_from_wire).transpose()?.unwrap_or_default(),
@@ -96,8 +113,10 @@ fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
     })
 }
 
-fn network_from_wire(network: v1::ServiceNetwork) -> ServiceNetwork {
-    ServiceNetwork { network: network.network, aliases: network.aliases }
+fn network_from_wire(network: v1::ServiceNetwork) -> Result<ServiceNetwork, SpecError> {
+    let addresses = network.addresses.iter().map(|address| address.parse()).collect::<Result<_, _>>();
+    let addresses = addresses.map_err(|_| broken("spec.networks.addresses", "must be IP addresses"))?;
+    Ok(ServiceNetwork { network: network.network, aliases: network.aliases, addresses })
 }
 
 pub(crate) fn container_from_wire(spec: v1::ContainerSpec) -> Result<ContainerSpec, SpecError> {
@@ -127,7 +146,7 @@ fn logging_from_wire(logging: v1::Logging) -> Logging {
     Logging { driver: logging.driver, options: logging.options.into_iter().collect() }
 }
 
-fn port_from_wire(index: usize, port: &v1::PublishedPort) -> Result<PublishedPort, SpecError> {
+pub(crate) fn port_from_wire(index: usize, port: &v1::PublishedPort) -> Result<PublishedPort, SpecError> {
     let number = |side: &str, number: u32| match u16::try_from(number) {
         Ok(number) if number != 0 => Ok(number),
         _ => {
@@ -189,6 +208,7 @@ pub(crate) fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
         max_concurrent: spec.max_concurrent,
         schedule: spec.schedule.as_ref().map(policy::schedule_to_wire),
         options: options::to_wire(&spec.options),
+        run_timeout_seconds: spec.run_timeout_seconds,
         force: spec.force,
         rollback: Some(policy::update_to_wire(&spec.rollback)),
         restart: Some(policy::restart_to_wire(&spec.restart)),
@@ -198,7 +218,11 @@ pub(crate) fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
 }
 
 pub(super) fn network_to_wire(network: &ServiceNetwork) -> v1::ServiceNetwork {
-    v1::ServiceNetwork { network: network.network.clone(), aliases: network.aliases.clone() }
+    v1::ServiceNetwork {
+        network: network.network.clone(),
+        aliases: network.aliases.clone(),
+        addresses: network.addresses.iter().map(ToString::to_string).collect(),
+    }
 }
 
 pub(super) fn container_to_wire(spec: &ContainerSpec) -> v1::ContainerSpec {
@@ -312,7 +336,7 @@ mod tests {
             let kind = if config { FileKind::Config } else { FileKind::Secret };
             let version = Some(version).filter(|version| *version != 0);
             let [source, target] = [0, 1].map(|index: usize| texts[index].clone());
-            ServiceFile { kind, source, version, target, uid, gid, mode, variable, is_archive }
+            ServiceFile {image: String::new(), kind, source, version, target, uid, gid, mode, variable, is_archive }
         }
     }
 
@@ -368,10 +392,10 @@ mod tests {
             ) -> ServiceSpec {
                 let options = Options::default();
                 let networks =
-                    networks.into_iter().map(|(network, aliases)| ServiceNetwork { network, aliases }).collect();
+                    networks.into_iter().map(|(network, aliases)| ServiceNetwork {addresses: Vec::new(), network, aliases }).collect();
                 let schedule = (force % 2 == 0).then(|| Schedule { cron: force.to_string(), ..Schedule::default() });
                 let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
-                ServiceSpec {
+                ServiceSpec {affinity: Default::default(),compose: None,run_timeout_seconds: None,
                     autoscale: format!("max={replicas},cpu=70%").parse().ok(),
     follow: None,
                     canary: max_concurrent.to_string().parse().ok(),

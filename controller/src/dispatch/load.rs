@@ -62,7 +62,7 @@ async fn take_reports(context: &Context, node: NodeId, mut reports: Streaming<v1
         if let Some(sample) = report.sample {
             context.steering.take(&state, node, convert::load_sample(sample));
         }
-        let names: BTreeSet<&String> = report.wake.iter().filter(|_| state.is_router(&node)).collect();
+        let names: BTreeSet<&String> = report.wake.iter().collect();
         let wake_ups: Vec<_> =
             names.into_iter().filter_map(|name| steering::wake(&state, name, clock())).collect();
         propose(context, wake_ups).await;

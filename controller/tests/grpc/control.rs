@@ -24,7 +24,7 @@ async fn a_service_lives_from_creation_to_removal() {
     let slip = v1::GetServiceRequest { service: "wbe".to_owned() };
     let meant = admin.get_service(slip).await.unwrap_err();
     assert_eq!(meant.message(), "there is no service \"wbe\": did you mean \"web\"?");
-    let on = v1::ServiceNetwork { network: "ingres".to_owned(), aliases: Vec::new() };
+    let on = v1::ServiceNetwork { addresses: Vec::new(), network: "ingres".to_owned(), aliases: Vec::new() };
     let slip = Some(v1::ServiceSpec { networks: vec![on], ..spec("db", 0) });
     let meant = admin
         .create_service(v1::CreateServiceRequest { spec: slip, ..Default::default() })

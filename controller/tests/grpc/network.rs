@@ -36,7 +36,8 @@ async fn a_network_gets_a_range_and_is_kept_while_a_service_is_on_it() {
     );
     assert_eq!(admin.create_network(request("back")).await.unwrap_err().code(), Code::AlreadyExists);
 
-    let on = v1::ServiceNetwork { network: made.id[..8].to_owned(), aliases: Vec::new() };
+    let on =
+        v1::ServiceNetwork { addresses: Vec::new(), network: made.id[..8].to_owned(), aliases: Vec::new() };
     let unknown = v1::ServiceSpec { networks: vec![on], ..spec("db", 0) };
     let request = v1::CreateServiceRequest { spec: Some(unknown), ..Default::default() };
     assert_eq!(
@@ -44,7 +45,11 @@ async fn a_network_gets_a_range_and_is_kept_while_a_service_is_on_it() {
         Code::NotFound,
         "not by a part of its id"
     );
-    let on = v1::ServiceNetwork { network: made.id.clone(), aliases: vec!["store".to_owned()] };
+    let on = v1::ServiceNetwork {
+        addresses: Vec::new(),
+        network: made.id.clone(),
+        aliases: vec!["store".to_owned()],
+    };
     let service = create(&mut admin, v1::ServiceSpec { networks: vec![on], ..spec("db", 0) }).await;
     assert_eq!(service.spec.unwrap().networks[0].network, "back");
     assert_eq!((service.addresses.len(), service.addresses[0].network_id.as_str()), (1, made.id.as_str()));

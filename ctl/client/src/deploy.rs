@@ -3,7 +3,7 @@
 
 mod builder;
 mod images;
-mod project_files;
+pub(crate) mod project_files;
 mod rollout;
 mod routes;
 mod sources;
@@ -24,6 +24,7 @@ use crate::connect::Stacks;
 use crate::error::CommandError;
 use crate::project::Project;
 use crate::service;
+use crate::ship;
 
 /// How a project is deployed.
 #[derive(Debug, Clone, Copy, Default)]
@@ -66,6 +67,7 @@ pub struct Plan {
     /// The version of the stack that the plan is for.
     version: u64,
     images: Option<LocalImages>,
+    large_folders: Vec<ship::Source>,
 }
 
 /// Builds the project's images, and plans its deploy.
@@ -138,11 +140,19 @@ impl Plan {
         let any = |has: fn(&proto::v1::ServiceSpec) -> bool| matches!(&to, To::Deploy(spec) if spec.services.iter().flat_map(|it| &it.spec).any(has));
         let has_policies = any(service::has_scaling_policy);
         let follows = any(service::follows_tag);
+        let needs_generation_14 = any(has_keys_of_generation_14);
         let change = StackChange { stack: stack.to_owned(), to: Some(to), roll_back_volumes };
         let planned =
             stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
         if has_policies && !planned.knows_autoscale || follows && !planned.knows_follow {
             return Err(service::too_old_for_policies());
+        }
+        if needs_generation_14 && planned.generation < 14 {
+            let message =
+                "the controllers are too old for hooks, time limits of jobs and large project folders";
+            return Err(
+                CommandError::new(crate::error::Kind::Environment, message).hint("upgrade the cluster first")
+            );
         }
         Ok(Self {
             stack: stack.to_owned(),
@@ -153,6 +163,7 @@ impl Plan {
             change,
             version: planned.version,
             images: None,
+            large_folders: Vec::new(),
         })
     }
 
@@ -163,6 +174,9 @@ impl Plan {
     pub async fn apply(mut self, client: &Client) -> Result<Rollout, CommandError> {
         if let Some(images) = &mut self.images {
             Box::pin(images.send(client)).await?;
+        }
+        for folder in &self.large_folders {
+            Box::pin(ship::send(client, "project files", folder, "", ship::DEFAULT_COPIES.into())).await?;
         }
         let request = ChangeStackRequest { change: Some(self.change), version: Some(self.version) };
         let revision = self.stacks.change_stack(request).await?.into_inner().revision;
@@ -184,7 +198,7 @@ async fn build_and_plan(
         traefik::add(project, &mut translated, &cluster);
     }
     let deployed = deployed_services(&mut stacks, project.name()).await?;
-    let of_files = project_files::add(
+    let (of_files, large_folders) = project_files::add(
         &client.target,
         &mut stacks,
         &project.files,
@@ -205,16 +219,26 @@ async fn build_and_plan(
     }
     let mut plan = Plan::request(stacks, project.name(), To::Deploy(spec), false).await?;
     plan.warnings.splice(..0, warnings);
-    Ok(Plan { images, ..plan })
+    Ok(Plan { images, large_folders, ..plan })
 }
 
 /// The services that a stack has now; none before its first deploy.
-async fn deployed_services(stacks: &mut Stacks, name: &str) -> Result<Vec<ServiceSpec>, CommandError> {
+pub(crate) async fn deployed_services(
+    stacks: &mut Stacks,
+    name: &str,
+) -> Result<Vec<ServiceSpec>, CommandError> {
     let services = match stacks.get_stack(GetStackRequest { stack: name.to_owned() }).await {
         Err(status) if status.code() == Code::NotFound => Vec::new(),
         answer => answer?.into_inner().stack.unwrap_or_default().services,
     };
     Ok(services.into_iter().filter_map(|service| service.spec).collect())
+}
+
+/// An older controller would drop these without a word.
+fn has_keys_of_generation_14(spec: &ServiceSpec) -> bool {
+    spec.run_timeout_seconds.is_some()
+        || spec.options.iter().any(|options| !options.post_start.is_empty() || !options.pre_stop.is_empty())
+        || spec.container.iter().flat_map(|container| &container.files).any(|file| !file.image.is_empty())
 }
 
 fn image_of(spec: &ServiceSpec) -> &str {

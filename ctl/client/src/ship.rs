@@ -1,5 +1,6 @@
 //! Images for services without a registry: sends them to the cluster's nodes, and removes them from there.
 
+mod layer;
 mod source;
 mod transfer;
 
@@ -8,6 +9,7 @@ use std::time::{Duration, Instant};
 use proto::v1::{ListImageBlobsRequest, ListImagesRequest, RemoveImageRequest};
 use tonic::Code;
 
+pub(crate) use self::layer::{Hashed, Layer};
 pub(crate) use self::source::{Part, Source};
 pub use self::transfer::{Distributed, distribute};
 pub(crate) use self::transfer::{no_node, ready_nodes, ready_nodes_matching, refusal, send};

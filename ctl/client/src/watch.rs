@@ -1,4 +1,4 @@
-//! Compose's `develop.watch` for services of a cluster. When the operating system reports a change below a watched
+//! Compose's `develop.watch` for services of a cluster, and their mounted folders. When the operating system reports a change below a watched
 //! path, the path is scanned, and the change counts once two scans in a row are equal.
 //!
 //! A task runs once, and its replacement starts from the image. So each task is brought from the files that it has to
@@ -70,13 +70,35 @@ pub async fn run(
     mut redeploy: impl AsyncFnMut() -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let wake = Arc::new(Notify::new());
-    let cluster_names = project.translate()?.names;
+    let stack = project.translate()?;
+    let deployed =
+        crate::deploy::deployed_services(&mut client.target.stacks().await?, project.name()).await?;
     let mut all = Vec::new();
-    for (key, name) in &cluster_names {
+    for (key, name) in &stack.names {
         let Some(service) = project.model.services.get(key) else { continue };
         let mut watches = Vec::new();
         for rule in rule::of(name, service, |warning| client.warn(warning))? {
             watches.push(Watch::begin(client, rule, &wake).await?);
+        }
+        let mounts = || {
+            deployed
+                .iter()
+                .filter(|spec| spec.name == *name)
+                .flat_map(|spec| &spec.options)
+                .flat_map(|options| &options.mounts)
+        };
+        for mount in stack.project_mounts.iter().filter(|mount| mount.service == *name) {
+            let is_copy =
+                mounts().any(|has| has.target == mount.target && has.kind() == proto::v1::MountKind::Volume);
+            let has_rule = watches.iter().any(|watch| {
+                watch.rule.path.starts_with(&mount.source)
+                    && !matches!(watch.rule.action, Action::Merge { .. } | Action::Rebuild)
+            });
+            let Some(rule) = Rule::of_mount(mount).filter(|_| is_copy && !has_rule) else { continue };
+            match Watch::begin(client, rule, &wake).await {
+                Ok(watch) => watches.push(watch),
+                Err(error) => client.warn(&error.message),
+            }
         }
         all.extend((!watches.is_empty()).then(|| Service { name, watches, warned: String::new() }));
     }
@@ -178,11 +200,12 @@ impl Watch {
     }
 
     fn has_files_to_sync(&self) -> bool {
-        matches!(self.rule.action, Action::Sync { .. }) && !Arc::ptr_eq(&self.initial, &self.settled)
+        matches!(self.rule.action, Action::Sync { .. } | Action::Merge { .. })
+            && !Arc::ptr_eq(&self.initial, &self.settled)
     }
 
     async fn sync(&mut self, client: &Client, tasks: &[Task]) {
-        let Action::Sync { target, exec } = &self.rule.action else { return };
+        let (Action::Sync { target, .. } | Action::Merge { target }) = &self.rule.action else { return };
         self.tasks.retain(|id, _| tasks.iter().any(|task| task.id == *id));
         for task in tasks {
             let new = || Synced { has: Arc::clone(&self.initial), offered: Arc::clone(&self.initial) };
@@ -192,7 +215,13 @@ impl Watch {
             }
             let changes = scan::changes(&synced.has, &self.settled);
             let name = format!("{}.{} on {}", task.service_name, task.slot, task.node_name);
-            match task::update(client, task, &self.rule.path, target, &changes, exec.as_ref()).await {
+            let outcome = match &self.rule.action {
+                Action::Sync { exec, .. } => {
+                    task::update(client, task, &self.rule.path, target, &changes, exec.as_ref()).await
+                }
+                _ => task::merge(client, task, &self.rule.path, target, &changes).await,
+            };
+            match outcome {
                 Ok(()) => {
                     let copied = changes.copy.len();
                     let deleted = changes.delete.len();

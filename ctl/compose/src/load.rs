@@ -45,6 +45,9 @@ pub(crate) const VALUE: &str = "#value";
 /// The key that marks a bind mount whose source was written as a relative path. Never printed either.
 pub(crate) const RELATIVE: &str = "#relative";
 
+/// The same for a source that starts with `~`.
+pub(crate) const IN_HOME: &str = "#home";
+
 /// The key that marks a service which another one, of any profile, names in `volumes_from`. Never printed either.
 pub(crate) const SHARES_VOLUMES: &str = "#shares-volumes";
 

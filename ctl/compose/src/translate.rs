@@ -16,7 +16,7 @@ mod service;
 mod volume_driver;
 mod volumes_from;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
@@ -74,6 +74,8 @@ pub struct ProjectMount {
     pub read_only: bool,
     /// The source was written as a relative path.
     pub is_relative: bool,
+    /// The source was written with `~` and is outside of the project, so it may mean a path of a node.
+    pub is_in_home: bool,
     /// Compose would create the source if it is missing.
     pub may_create: bool,
     /// Where the mount is written.
@@ -103,8 +105,7 @@ impl fmt::Display for Finding {
 struct Stack<'a> {
     project: &'a Project,
     names: BTreeMap<String, String>,
-    /// The IP addresses that values in the files mention.
-    used_addresses: BTreeSet<String>,
+
     report: &'a Report,
 }
 
@@ -118,6 +119,23 @@ impl<'a> Stack<'a> {
     /// The name in the cluster of a network, volume, secret or config.
     fn name_of(&self, section: &str, name: &str) -> String {
         self.project.model.find(&[section, name, "name"]).and_then(|name| name.scalar()).unwrap_or_default()
+    }
+
+    /// The service that `service:NAME` or `container:NAME` at `key` means, by its name in the cluster. `None` for other values.
+    fn joined(&self, keys: &Keys<'_>, key: &str) -> Option<String> {
+        let mode = keys.text(key);
+        let (kind, name) =
+            mode.split_once(':').filter(|(kind, _)| ["service", "container"].contains(kind))?;
+        let owner = self.project.model.entries_of("services").find(|(own, service)| match kind {
+            "service" => *own == name,
+            _ => {
+                service.text_of("container_name") == name || format!("{}-{own}-1", self.project.name) == name
+            }
+        });
+        if owner.is_none() {
+            keys.error(key, "tasks cannot join a container outside of their stack, which may be on another node; move both into one file, for example with include");
+        }
+        Some(owner.and_then(|(own, _)| self.names.get(own)).map_or(name, String::as_str).to_owned())
     }
 
     /// The `labels` of `keys`, and the one that names the stack.
@@ -134,9 +152,8 @@ impl<'a> Stack<'a> {
 /// When a service's name is too long for a cluster, or two services would get the same name. Everything else is a finding.
 pub fn translate(project: &Project) -> Result<Translated, Error> {
     let report = Report::default();
-    let mut used_addresses = BTreeSet::new();
-    networks::used_addresses(&project.model, &mut used_addresses);
-    let stack = Stack { project, names: names(project)?, used_addresses, report: &report };
+
+    let stack = Stack { project, names: names(project)?, report: &report };
     let top = Keys::new(&project.model, String::new(), &report);
     // Volumes are translated with the mounts that use them, and models are refused where a service uses one.
     top.skip(&["name", "volumes", "secrets", "configs", "models"]);
@@ -155,7 +172,12 @@ pub fn translate(project: &Project) -> Result<Translated, Error> {
         .flat_map(|kind| files::owned(kind, &stack))
         .collect();
     drop(top);
-    let spec = StackSpec { services, networks, files };
+    let bridges = project
+        .model
+        .entries_of("networks")
+        .filter(|(_, network)| network.text_of("driver") != "overlay" && network.get("attachable").is_none());
+    let bridge_networks = bridges.map(|(name, _)| stack.name_of("networks", name)).collect();
+    let spec = StackSpec { services, networks, files, bridge_networks, folders: Vec::new() };
     Ok(Translated { spec, names: stack.names, findings: report.take().into_iter().collect(), project_mounts })
 }
 

@@ -41,6 +41,9 @@ pub enum Command {
         /// OpenID Connect issuer of those identities
         #[arg(long, alias = "certificate-oidc-issuer", value_name = "URL", requires = "identity")]
         issuer: Option<String>,
+        /// Require an attestation with this predicate type instead of a signature, such as that of SLSA provenance
+        #[arg(long, value_name = "TYPE")]
+        attestation: Option<String>,
     },
     /// List rules
     #[command(visible_alias = "list")]
@@ -116,15 +119,11 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
     let (changed, change) = match command {
         Command::Allow(scope) => rule(Restricted { scope, warn: false }, Action::Allow, Vec::new()),
         Command::Deny(images) => rule(images, Action::Deny, Vec::new()),
-        Command::Require { images, key, identity, issuer } => {
-            let keys =
-                key.iter().map(|path| read(path).map(|key| TrustSigner { key, ..TrustSigner::default() }));
+        Command::Require { images, key, identity, issuer, attestation } => {
+            let base = TrustSigner { attestation: attestation.unwrap_or_default(), ..TrustSigner::default() };
+            let keys = key.iter().map(|path| read(path).map(|key| TrustSigner { key, ..base.clone() }));
             let signer = |identity| {
-                Ok(TrustSigner {
-                    identity,
-                    issuer: issuer.clone().unwrap_or_default(),
-                    ..TrustSigner::default()
-                })
+                Ok(TrustSigner { identity, issuer: issuer.clone().unwrap_or_default(), ..base.clone() })
             };
             rule(
                 images,

@@ -91,7 +91,11 @@ fn bundle(digest: &str, content: &[u8], rule: &Rule, trusted_root: &str) -> Resu
     let envelope = &bundle["dsseEnvelope"];
     let payload = decoded(envelope["payload"].as_str())?;
     let statement = json(&payload)?;
-    if envelope["payloadType"] != IN_TOTO || statement["predicateType"] != SIGNATURE_PREDICATE {
+    let mut wanted = rule.signers().iter().map(Signer::predicate);
+    let attested = wanted.find(|predicate| !predicate.is_empty() && statement["predicateType"] == *predicate);
+    if envelope["payloadType"] != IN_TOTO
+        || attested.is_none() && statement["predicateType"] != SIGNATURE_PREDICATE
+    {
         return Err(format!("it is an attestation of the type {}", statement["predicateType"]));
     }
     let (algorithm, hex) = digest.split_once(':').unwrap_or_default();
@@ -100,11 +104,12 @@ fn bundle(digest: &str, content: &[u8], rule: &Rule, trusted_root: &str) -> Resu
         return Err(of_another_image(&statement["subject"][0]["digest"][algorithm]));
     }
     let signature = decoded(envelope["signatures"][0]["sig"].as_str())?;
-    match by_key(rule, &dsse::pae(IN_TOTO, &payload), signature) {
+    let signer = match by_key(rule, &dsse::pae(IN_TOTO, &payload), signature) {
         Some(signer) => Ok(signer),
         None if bundle["verificationMaterial"]["publicKey"].is_object() => Err(NO_MATCHING_KEY.to_owned()),
         None => keyless::bundle(hex, &bundle, trusted_root),
-    }
+    };
+    Ok(signer?.attesting(attested.unwrap_or_default()))
 }
 
 fn older_form(
@@ -139,7 +144,7 @@ fn by_key(rule: &Rule, message: &[u8], signature: Vec<u8>) -> Option<Signer> {
         ];
         keys.iter().flatten().any(|key| key.verify(message, &signature).is_ok())
     };
-    rule.signers().iter().find(has_signed).cloned()
+    rule.signers().iter().map(Signer::author).find(has_signed).cloned()
 }
 
 fn of_another_image(digest: &Value) -> String {

@@ -16,7 +16,7 @@ mod data;
 pub mod long;
 pub mod short;
 
-pub use data::Storage;
+pub use data::{Storage, looks_like_file};
 
 /// The most mounts a container can be given.
 pub const MAX_MOUNTS: usize = 100;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::health::Healthcheck;
+use crate::isolation::NetworkMode;
 use crate::isolation::{Context, Isolation};
 use crate::limits::Limits;
 use crate::mount::{self, Mount};
@@ -13,8 +14,17 @@ use crate::{Invalid, placeholder};
 /// The most bytes that the archives of one stack have together, compressed. The controllers' log carries them.
 pub const MAX_ARCHIVE_BYTES: usize = 8 << 20;
 
+/// The most bytes of files in one mounted folder of a project. What the log has no room for travels as an image.
+pub const MAX_FOLDER_BYTES: u64 = 2 << 30;
+
+/// The most files, folders and links in it.
+pub const MAX_FOLDER_ENTRIES: usize = 200_000;
+
 /// The label that names the stack of a service, container, volume, network, secret or config, as in Docker.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label of a mount of a project's volume: the mounted path, relative to the project.
+pub const PROJECT_PATH_LABEL: &str = "roadstead.project-path";
+
 /// The label of an anonymous volume that a stack's slot keeps. Its value is `SERVICE.SLOT:TARGET`.
 pub const SLOT_LABEL: &str = "roadstead.slot";
 
@@ -44,15 +54,52 @@ pub struct TaskOptions {
     pub stdin: bool,
     /// A task may start on a writable volume while the one that it replaces still runs.
     pub allow_overlap: bool,
+    /// Run in order once the container has started.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub post_start: Vec<Hook>,
+    /// Run in order before it gets its stop signal.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pre_stop: Vec<Hook>,
+}
+
+/// A command in a task's container. Empty fields are as the container has them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Hook {
+    /// Program and arguments.
+    pub command: Vec<String>,
+    /// `NAME=value`.
+    pub env: Vec<String>,
+    /// `USER[:GROUP]`.
+    pub user: String,
+    /// An absolute path.
+    pub working_dir: String,
+    /// With all capabilities.
+    pub privileged: bool,
 }
 
 impl TaskOptions {
+    /// The services whose network, PID or IPC namespace its tasks join. For a task, `container:NAME` names a service.
+    pub fn joined_services(&self) -> impl Iterator<Item = &String> {
+        let modes = &self.isolation.namespaces;
+        let network = match &modes.network {
+            NetworkMode::Container(service) => Some(service),
+            _ => None,
+        };
+        modes.shares_with().chain(network)
+    }
+
     /// Refuses what every node would refuse, whatever the image.
     pub fn validate(&self, limits: &Limits) -> Result<(), Invalid> {
         if let Some(health) = &self.health {
             // Without a command the check is the image's, which is not known here.
             let restart_unhealthy = health.restart_unhealthy && !health.test.is_empty();
             Healthcheck { restart_unhealthy, ..health.clone() }.validate()?;
+        }
+        for (field, hooks) in [("post_start", &self.post_start), ("pre_stop", &self.pre_stop)] {
+            if hooks.iter().any(|hook| hook.command.is_empty()) {
+                return Err(Invalid::new(field, "each hook needs a command"));
+            }
         }
         // Every real value is a word of letters, digits, dots and dashes, as the placeholder's own name is.
         let samples = placeholder::NAMES.map(|name| (name, name.trim_start_matches('.').to_owned()));

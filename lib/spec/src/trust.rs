@@ -67,6 +67,13 @@ pub enum Signer {
         /// A workflow's URL or an email address. In a rule, a final `*` matches any rest.
         subject: String,
     },
+    /// Either of them, for an attestation about the image instead of the image itself.
+    Attestation {
+        /// Its predicate type, such as `https://slsa.dev/provenance/v1`.
+        predicate: String,
+        /// A key or an identity.
+        signer: Box<Signer>,
+    },
 }
 
 /// Checks a scope, and returns its one spelling: `*`, `local`, `*.DOMAIN`, or `REGISTRY[/PATH]`.
@@ -178,8 +185,33 @@ impl Rule {
 }
 
 impl Signer {
+    /// The same signer for an attestation of this type; unchanged if that is empty.
+    #[must_use]
+    pub fn attesting(self, predicate: &str) -> Self {
+        if predicate.is_empty() {
+            self
+        } else {
+            Self::Attestation { predicate: predicate.to_owned(), signer: Box::new(self) }
+        }
+    }
+
+    /// The key or identity.
+    #[must_use]
+    pub fn author(&self) -> &Self {
+        if let Self::Attestation { signer, .. } = self { signer } else { self }
+    }
+
+    /// The type of its attestation; empty for a signature.
+    #[must_use]
+    pub fn predicate(&self) -> &str {
+        if let Self::Attestation { predicate, .. } = self { predicate } else { "" }
+    }
+
     fn validate(&self) -> Result<(), String> {
-        let Self::Identity { issuer, subject } = self else { return Ok(()) };
+        if self.predicate().len() > MAX_TEXT_BYTES {
+            return Err(format!("the type of an attestation has at most {MAX_TEXT_BYTES} bytes"));
+        }
+        let Self::Identity { issuer, subject } = self.author() else { return Ok(()) };
         let fixed = subject.strip_suffix('*').unwrap_or(subject);
         if [issuer, fixed]
             .iter()
@@ -191,7 +223,10 @@ impl Signer {
     }
 
     fn matches(&self, found: &Self) -> bool {
-        match (self, found) {
+        if self.predicate() != found.predicate() {
+            return false;
+        }
+        match (self.author(), found.author()) {
             (Self::Identity { issuer, subject }, Self::Identity { issuer: by, subject: name }) => {
                 issuer == by
                     && subject.strip_suffix('*').map_or(name == subject, |start| name.starts_with(start))
@@ -206,6 +241,7 @@ impl fmt::Display for Signer {
         match self {
             Self::Key { fingerprint, .. } => write!(f, "key {fingerprint:.12}"),
             Self::Identity { issuer, subject } => write!(f, "{subject} at {issuer}"),
+            Self::Attestation { predicate, signer } => write!(f, "{signer}, attesting {predicate}"),
         }
     }
 }

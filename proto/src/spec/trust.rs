@@ -24,6 +24,16 @@ impl From<v1::TrustPolicy> for Policy {
     }
 }
 
+impl From<Signer> for v1::TrustSigner {
+    fn from(signer: Signer) -> Self {
+        match signer {
+            Signer::Key { pem, fingerprint } => Self { key: pem, fingerprint, ..Self::default() },
+            Signer::Identity { issuer, subject } => Self { issuer, identity: subject, ..Self::default() },
+            Signer::Attestation { predicate, signer } => Self { attestation: predicate, ..(*signer).into() },
+        }
+    }
+}
+
 impl From<Rule> for v1::TrustRule {
     fn from(rule: Rule) -> Self {
         let action = match rule.requirement {
@@ -31,15 +41,7 @@ impl From<Rule> for v1::TrustRule {
             Requirement::Deny => Action::Deny,
             Requirement::Signed(_) => Action::RequireSignature,
         };
-        let signer = |signer: &Signer| match signer.clone() {
-            Signer::Key { pem, fingerprint } => {
-                v1::TrustSigner { key: pem, fingerprint, ..Default::default() }
-            }
-            Signer::Identity { issuer, subject } => {
-                v1::TrustSigner { issuer, identity: subject, ..Default::default() }
-            }
-        };
-        let signers = rule.signers().iter().map(signer).collect();
+        let signers = rule.signers().iter().cloned().map(Into::into).collect();
         Self { scope: rule.scope, action: action.into(), signers, warn: rule.warn }
     }
 }
@@ -47,10 +49,11 @@ impl From<Rule> for v1::TrustRule {
 /// An action that this version does not know denies.
 impl From<v1::TrustRule> for Rule {
     fn from(rule: v1::TrustRule) -> Self {
-        let signer = |v1::TrustSigner { key, fingerprint, issuer, identity }| match key.is_empty() {
-            true => Signer::Identity { issuer, subject: identity },
-            false => Signer::Key { pem: key, fingerprint },
-        };
+        let signer =
+            |v1::TrustSigner { key, fingerprint, issuer, identity, attestation }| match key.is_empty() {
+                true => Signer::Identity { issuer, subject: identity }.attesting(&attestation),
+                false => Signer::Key { pem: key, fingerprint }.attesting(&attestation),
+            };
         let requirement = match rule.action() {
             Action::Allow => Requirement::Allow,
             Action::Deny => Requirement::Deny,

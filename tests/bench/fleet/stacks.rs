@@ -42,6 +42,7 @@ fn spec(stack: &str, tasks: usize, image: &str) -> v1::StackSpec {
             replicas: REPLICAS,
             container: Some(v1::ContainerSpec { image: image.to_owned(), ..Default::default() }),
             networks: vec![v1::ServiceNetwork {
+                addresses: Vec::new(),
                 network: network.clone(),
                 aliases: vec![format!("s{number}")],
             }],
@@ -50,6 +51,8 @@ fn spec(stack: &str, tasks: usize, image: &str) -> v1::StackSpec {
         v1::StackService { spec: Some(spec), no_resolve_image: true, ..Default::default() }
     };
     v1::StackSpec {
+        bridge_networks: Vec::new(),
+        folders: Vec::new(),
         services: (0..tasks / REPLICAS as usize).map(service).collect(),
         networks: vec![v1::NetworkSpec { name: network, ..Default::default() }],
         files: Vec::new(),

@@ -53,10 +53,24 @@ impl Stacks {
                     Ok(())
                 }
                 StackStep::Finish { .. } => self.finished(after, name),
+                StackStep::Fail { .. } => self.left_running(before, after, name),
                 StackStep::Advance { .. } | StackStep::Undo { .. } => Ok(()),
             },
             _ => Ok(()),
         }
+    }
+
+    /// Only a stack that has nothing to return to keeps the services of a failed deploy.
+    fn left_running(&mut self, before: &State, after: &State, name: &str) -> Result<(), Broken> {
+        let had_services = self.deploys.remove(name).is_some_and(|deploy| !deploy.before.is_empty());
+        if had_services && after.stack(name).is_some_and(|stack| stack.current().is_some())
+            || live(before, name) != live(after, name)
+        {
+            return Err(Broken::new(ENDS, format!("the failed deploy of {name} is not undone")));
+        }
+        self.count("first deploys left running");
+        self.ended.insert(name.to_owned(), live(after, name));
+        Ok(())
     }
 
     fn finished(&mut self, state: &State, name: &str) -> Result<(), Broken> {

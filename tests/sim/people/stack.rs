@@ -25,6 +25,9 @@ const SLOT: &str = "{{.Task.Slot}}";
 
 /// With the first of the two ports that each may publish.
 const STACKS: [(&str, u16); 2] = [("shop", 8080), ("blog", 8090)];
+/// The stack whose services run on one node.
+pub(crate) const COLOCATED: &str = "blog";
+
 /// A service depends only on those before it.
 const ROLES: [&str; 3] = ["db", "worker", "front"];
 const VOLUMES: [&str; 4] = ["data", "files", "part{{.Task.Slot}}", PER_NODE];
@@ -79,6 +82,9 @@ pub(super) fn wish(rng: &mut Rng, state: &State, moves_data: bool) -> Call {
             let services = current.map(|current| current.content.services.clone()).unwrap_or_default();
             let mut file = File { stack: name, first_port, moves_data, services };
             file.edit(rng);
+            if name == COLOCATED {
+                file.colocate();
+            }
             StackChange::Deploy(Box::new(StackContent { services: file.services, ..StackContent::default() }))
         }
     };
@@ -117,6 +123,17 @@ impl File {
                 12 if has_others => self.remove_service(index),
                 _ => self.add_service(rng),
             }
+        }
+    }
+
+    /// Puts all services into one group. One that waits for another to start joins its PID namespace.
+    fn colocate(&mut self) {
+        for service in &mut self.services {
+            let owner = service.depends_on.iter().find(|other| other.started_is_enough);
+            let mut options = (*service.spec.options).clone();
+            options.isolation.namespaces.pid_of = owner.map(|owner| owner.service.clone());
+            service.spec.options = options.into();
+            service.spec.affinity.group = self.stack.to_owned();
         }
     }
 

@@ -34,7 +34,7 @@ pub(super) fn detail(engine: &Engine, container: &Container, image: Option<&Imag
         "HostnamePath": file("hostname"),
         "HostsPath": file("hosts"),
         "LogPath": engine.log_path(container).filter(|_| container.started_at_ms.is_some()).unwrap_or_default(),
-        "Name": format!("/{}", container.name),
+        "Name": super::images::names(container).first(),
         "RestartCount": container.restart_count,
         "Driver": STORAGE_DRIVER,
         "Platform": "linux",

@@ -1,4 +1,4 @@
-//! What a container's image adds to the description of the container.
+//! What a container's image and task add to the description of the container.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,4 +32,10 @@ pub(super) fn labels(container: &Container, image: Option<&Image>) -> BTreeMap<S
         }
     }
     labels
+}
+
+/// Its names with Docker's leading slash. A task that runs has its `container_name` first.
+pub(super) fn names(container: &Container) -> Vec<String> {
+    let given = container.config.container_name.iter().filter(|_| container.state.is_alive());
+    given.chain([&container.name]).map(|name| format!("/{name}")).collect()
 }

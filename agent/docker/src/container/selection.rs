@@ -62,7 +62,7 @@ pub(super) fn select(
             && before.as_ref().is_none_or(|bound| (container.created_at_ms, id) < (bound.0, &bound.1))
             && since.as_ref().is_none_or(|bound| (container.created_at_ms, id) > (bound.0, &bound.1))
             && filters.admits("id", |wanted| matches(wanted, id))
-            && filters.admits("name", |wanted| is_named(wanted, &container.name))
+            && filters.admits("name", |wanted| super::images::names(container).iter().any(|name| is_named(wanted, &name[1..])))
             && filters.admits("network", |wanted| is_on(wanted, container))
             && filters.admits("health", |wanted| wanted == health(container))
             && filters.admits("volume", |wanted| has_mount(wanted, container))

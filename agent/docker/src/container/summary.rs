@@ -15,7 +15,7 @@ use super::{mounts, networks, ports};
 pub(super) fn summary(engine: &Engine, container: &Container, image: Option<&Image>, now_ms: i64) -> Value {
     json!({
         "Id": container.id,
-        "Names": [format!("/{}", container.name)],
+        "Names": super::images::names(container),
         "Image": container.config.image,
         "ImageID": image.map_or_else(|| container.image_digest.clone(), |image| image.id.to_string()),
         "Command": command(&container.command),

@@ -23,7 +23,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), EngineError> {
     Err(EngineError::invalid("name", rule))
 }
 
-/// Finds a container by id, name, task or unique prefix of the id, in this order.
+/// Finds a container by id, name, task, Compose's name or unique prefix of the id, in this order.
 pub(crate) fn resolve(
     entries: &BTreeMap<String, Arc<Entry>>,
     wanted: &str,
@@ -39,6 +39,9 @@ pub(crate) fn resolve(
     if let Some(entry) = entries.values().find(is_called).or_else(|| entries.values().find(is_of_task)) {
         return Ok(Arc::clone(entry));
     }
+    if let Some(entry) = by_compose_name(entries, wanted)? {
+        return Ok(entry);
+    }
     if wanted.is_empty() {
         return Err(EngineError::NoSuchContainer(wanted.to_owned()));
     }
@@ -48,6 +51,27 @@ pub(crate) fn resolve(
         (Some(_), more) => Err(EngineError::Ambiguous(wanted.to_owned(), more + 1)),
         (None, _) => Err(EngineError::NoSuchContainer(wanted.to_owned())),
     }
+}
+
+/// The newest running task with this name. Two stacks may use one `container_name`.
+fn by_compose_name(
+    entries: &BTreeMap<String, Arc<Entry>>,
+    wanted: &str,
+) -> Result<Option<Arc<Entry>>, EngineError> {
+    let has_name = |entry: &&Arc<Entry>| {
+        let config = &entry.live().record.config;
+        config.container_name.iter().chain(&config.compose_name).any(|name| name == wanted)
+    };
+    let found: Vec<_> = entries.values().filter(has_name).filter(|entry| entry.state().is_alive()).collect();
+    let slots: std::collections::BTreeSet<_> =
+        found.iter().map(|entry| entry.live().record.config.compose_name.clone()).collect();
+    if slots.len() > 1 {
+        return Err(EngineError::invalid(
+            "container",
+            format!("{} tasks are called {wanted}; use an ID", slots.len()),
+        ));
+    }
+    Ok(found.into_iter().max_by_key(|entry| entry.live().record.created_at_ms).cloned())
 }
 
 #[cfg(test)]

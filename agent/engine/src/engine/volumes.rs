@@ -1,7 +1,7 @@
 //! Volumes by the engine's handle: the verbs people have, and which containers use what.
 
 use std::convert::Infallible;
-use std::path::PathBuf;
+
 use std::sync::Arc;
 
 use agent_runtime::keeper::client::ClientError;
@@ -135,26 +135,6 @@ impl Engine {
             entry.live().record.config.remove_volumes = before;
         }
         removed
-    }
-
-    /// Makes a tar.gz the content of a volume that is empty, or holds an earlier archive and nothing else. Any other
-    /// volume only gets `subpath`, if that is missing. `mount_points` are the paths in it on which a container mounts
-    /// something else.
-    ///
-    /// # Errors
-    /// When there is no such volume, the archive is damaged or too large, or the host refuses.
-    pub async fn fill_volume(
-        &self,
-        name: &str,
-        archive: Vec<u8>,
-        subpath: PathBuf,
-        mount_points: Vec<PathBuf>,
-    ) -> Result<(), EngineError> {
-        self.context.registry.check_open()?;
-        let volumes = self.context.volumes.clone();
-        let name = name.to_owned();
-        to_its_end(async move { Ok(volumes.fill_from_archive(&name, archive, subpath, mount_points).await?) })
-            .await
     }
 
     /// The volumes of a container that `slot` keeps.

@@ -27,6 +27,8 @@ pub(super) struct Written {
     #[serde(default)]
     identities: Vec<String>,
     #[serde(default)]
+    attestation: String,
+    #[serde(default)]
     warn: bool,
 }
 
@@ -71,7 +73,9 @@ fn rule(scope: &str, written: &Written) -> Result<Rule, String> {
         .chain(written.identities.iter().map(identity))
         .collect::<Result<_, _>>()?;
     let requirement = match written.action {
-        Action::Require => Requirement::Signed(signers),
+        Action::Require => Requirement::Signed(
+            signers.into_iter().map(|signer| signer.attesting(&written.attestation)).collect(),
+        ),
         _ if !signers.is_empty() => return Err("keys and identities need action = \"require\"".to_owned()),
         Action::Allow => Requirement::Allow,
         Action::Deny => Requirement::Deny,

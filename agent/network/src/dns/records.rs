@@ -110,7 +110,11 @@ impl Records {
             Subject::Name(name) => {
                 let entries = self.names.get(name).or_else(|| self.names.get(self.without_network(name)?))?;
                 let addresses = entries.iter().flat_map(|(_, addresses)| addresses.iter().copied());
-                Some(Found::Addresses(addresses.collect()))
+                // A task of this host has its host name both as a container and from its service.
+                let mut seen = std::collections::HashSet::new();
+                Some(Found::Addresses(
+                    addresses.filter(|address| entries.len() == 1 || seen.insert(*address)).collect(),
+                ))
             }
             Subject::Address(address) => {
                 let holder = self.holders.get(&address)?.iter().min_by_key(|holder| holder.sharing)?;

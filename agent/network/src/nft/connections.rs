@@ -1,4 +1,5 @@
-//! The TCP connections that connection tracking knows, for resetting those whose one end is gone.
+//! The TCP connections that connection tracking knows, for resetting those whose one end is gone and for
+//! seeing who uses a task.
 
 use std::{
     collections::BTreeSet,
@@ -51,12 +52,46 @@ pub(crate) struct Orphan {
 
 /// The connections that these addresses left open. Reads the table once for each family, however many they are.
 pub(crate) fn orphans(lost: &BTreeSet<IpAddr>) -> io::Result<Vec<Orphan>> {
+    list(lost, |flow| orphan(flow, lost))
+}
+
+/// A connection that a task has accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Inbound {
+    /// The task's address.
+    pub server: IpAddr,
+    /// Who has connected.
+    pub client: SocketAddr,
+    /// It has not been closed from both ends.
+    pub is_open: bool,
+}
+
+/// The connections to these addresses, with those that were closed in the last two minutes.
+///
+/// # Errors
+/// When the kernel does not list them.
+pub fn inbound(servers: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<Inbound>> {
+    let read = |flow: &[u8]| {
+        let server =
+            Some(tuple(find(flow, TUPLE_REPLY)?)?.source.ip()).filter(|server| servers.contains(server))?;
+        let state = find(find(find(flow, PROTOINFO)?, PROTOINFO_TCP)?, TCP_STATE)?.first()?;
+        Some(Inbound {
+            server,
+            client: tuple(find(flow, TUPLE_ORIGINAL)?)?.source,
+            is_open: [ESTABLISHED, FIN_WAIT, CLOSE_WAIT].contains(state),
+        })
+    };
+    list(servers, read).map(BTreeSet::from_iter)
+}
+
+/// What `read` makes of the flows in the families of these addresses.
+fn list<T>(addresses: &BTreeSet<IpAddr>, read: impl Fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
     let mut socket = Socket::open()?;
     let mut found = Vec::new();
     for family in Family::BOTH {
-        if lost.iter().any(|address| Family::of(*address) == family) {
+        if addresses.iter().any(|address| Family::of(*address) == family) {
             let list = |sequence| batch::list_flows(family, &Attributes::default(), sequence);
-            socket.request(list, |flow| found.extend(orphan(flow, lost)))?;
+            socket.request(list, |flow| found.extend(read(flow)))?;
         }
     }
     Ok(found)

@@ -252,6 +252,11 @@ impl Expressions {
         self.lookup(map, Some(REGISTER), Is::Equal)
     }
 
+    /// Adds the key that was loaded last to a set.
+    pub(super) fn add_to(self, set: Set) -> Self {
+        self.add("dynset", &Attributes::default().text(1, set.name()).number(3, 0).number(4, REGISTER))
+    }
+
     /// Goes to the chain that the map has for what is on the registers.
     pub(super) fn dispatch(self, map: Set) -> Self {
         self.lookup(map, Some(VERDICT_REGISTER), Is::Equal)

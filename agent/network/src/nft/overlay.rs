@@ -12,7 +12,8 @@
 //!                    iifname "rsvx0" ip daddr @encrypted4 drop }
 //! chain through    { iifname "rsvx0" ct state new ip saddr != @overlays4 ct mark set ether saddr map @nodes
 //!                    iifname != "rsvx0" ct mark & 0xff000000 == 0x52000000 meta mark set ct mark }
-//! chain gone       { ip daddr @overlays4 fib daddr type != local fib daddr oif missing reject with tcp reset }
+//! chain gone       { ip daddr @asleep4 ip saddr . ip daddr @pairs4 add @wanted4 { ip daddr } drop
+//!                    ip daddr @overlays4 fib daddr type != local fib daddr oif missing reject with tcp reset }
 //! chain tasks-in   { iifname "rv*" tcp dport @control reject with tcp reset
 //!                    iifname "rsvx0" tcp dport @control reject with tcp reset
 //!                    iifname "rv*" udp dport 4789 drop
@@ -117,6 +118,12 @@ pub(super) fn write(batch: &mut Batch) {
         let client = rule().interface(In, Equal, TUNNEL).tracked(Tracked::New);
         let client = client.address_in(Source, NotEqual, family, ours);
         add("through", client.sender().look_up(Set::Nodes).mark_connection());
+        let asleep = rule().address_in(Destination, Equal, family, of(family, Set::Asleep4, Set::Asleep6));
+        let neighbour = asleep.addresses_in(Equal, family, of(family, Set::Pairs4, Set::Pairs6));
+        add(
+            "gone",
+            neighbour.destination_address(family).add_to(of(family, Set::Wanted4, Set::Wanted6)).drop(),
+        );
         let gone = rule().address_in(Destination, Equal, family, ours);
         add("gone", gone.destination(NotEqual, Route::Local).leads_nowhere().reset());
     }

@@ -31,6 +31,7 @@ enum Data {
 
 const FLAG_INTERVAL: u32 = 0x4;
 const FLAG_MAP: u32 = 0x8;
+const FLAG_DYNAMIC: u32 = 0x20;
 const FLAG_CONCATENATION: u32 = 0x80;
 /// The kernel's mark for maps whose data are verdicts.
 const VERDICT_TYPE: u32 = 0xffff_ff00;
@@ -94,6 +95,12 @@ sets! {
     /// Virtual addresses.
     Services4 = "services4", false, [IPV4], Data::Chain;
     Services6 = "services6", false, [IPV6], Data::Chain;
+    /// Virtual addresses of services that sleep.
+    Asleep4 = "asleep4", false, [IPV4], Data::Nothing;
+    Asleep6 = "asleep6", false, [IPV6], Data::Nothing;
+    /// Those of them to which somebody has sent a packet. A rule fills these two.
+    Wanted4 = "wanted4", false, [IPV4], Data::Nothing;
+    Wanted6 = "wanted6", false, [IPV6], Data::Nothing;
     /// Published ports of one address of the host, with one target.
     Addressed4 = "addressed4", false, [IPV4, PROTOCOL, PORT], Data::Value(&[IPV4, PORT]);
     Addressed6 = "addressed6", false, [IPV6, PROTOCOL, PORT], Data::Value(&[IPV6, PORT]);
@@ -169,6 +176,9 @@ impl Set {
         let (key_type, key_length) = concatenated(key);
         let mut flags = if ranges { FLAG_INTERVAL } else { 0 };
         let mut rest = Attributes::default();
+        if matches!(self, Self::Wanted4 | Self::Wanted6) {
+            flags |= FLAG_DYNAMIC;
+        }
         if self.has_last_key() {
             flags |= FLAG_CONCATENATION;
             let length =

@@ -23,7 +23,7 @@ use super::relay::Relay;
 use super::upload::{RequestBody, Upload};
 use crate::clock;
 use crate::inbound::Inbound;
-use crate::load::TaskMeter;
+use crate::load::{InFlight, TaskMeter};
 use crate::pool::{Failure, Lease};
 use crate::table::{Balancer, NO_LIMIT, Route, Task};
 use crate::traffic::Reached;
@@ -107,7 +107,7 @@ impl<'a> Delivery<'a> {
             if self.message.is_from_client {
                 self.exchange.reached = Reached::Service(task.service.clone());
             }
-            let open = balancer.count(task);
+            let open = task.count();
             let pool = &self.exchange.connection.pool;
             let is_upgrade = self.message.is_upgrade;
             let reused = may_reuse.then(|| pool.reuse(task, is_upgrade)).flatten();
@@ -134,12 +134,10 @@ impl<'a> Delivery<'a> {
                     continue;
                 }
             };
-            let in_flight = task.meter.as_ref().map(TaskMeter::begin);
+            let mut in_flight = task.meter.as_ref().map(TaskMeter::begin).map(Box::new);
             let answer = self.ask(&mut lease, task).await;
-            match &answer {
-                Ok(Ok(response)) => task.count_outcome(response.status().is_server_error()),
-                Err(Page::BackendSilent) => task.count_outcome(true),
-                _ => {}
+            if let Some(in_flight) = &mut in_flight {
+                note_answer(in_flight, &answer);
             }
             let failure = match answer? {
                 Ok(response) => {
@@ -148,7 +146,7 @@ impl<'a> Delivery<'a> {
                         body,
                         idle_timer: None,
                         _lease: lease,
-                        _open: open,
+                        open,
                         in_flight,
                     }));
                 }
@@ -274,6 +272,21 @@ impl<'a> Delivery<'a> {
             waker: poll_fn(|cx| Poll::Ready(cx.waker().clone())).await,
             body: self.message.body.clone(),
         }
+    }
+}
+
+/// A stream ends when its visitor leaves, so its head decides. Any other response has to arrive whole.
+fn note_answer(in_flight: &mut InFlight, answer: &Result<Result<Response<Inbound>, Failure>, Page>) {
+    let Ok(Ok(response)) = answer else {
+        return in_flight.end(matches!(answer, Err(Page::BackendSilent)).then_some(true));
+    };
+    let status = response.status();
+    let streams =
+        ["text/event-stream", "application/grpc", "application/x-ndjson", "multipart/x-mixed-replace"];
+    let is_stream = streams.iter().any(|kind| media_type(response.headers()).starts_with(kind));
+    in_flight.progressed();
+    if status.is_server_error() || status == StatusCode::SWITCHING_PROTOCOLS || is_stream {
+        in_flight.end(Some(status.is_server_error()));
     }
 }
 

@@ -28,9 +28,9 @@ pub(super) struct FromTask {
     pub(super) idle_timer: Option<IdleTimer>,
     pub(super) _lease: Lease,
     /// Counts the request as open at its task.
-    pub(super) _open: Option<Counted>,
+    pub(super) open: Option<Counted>,
     /// Counts it as load of its service.
-    pub(super) in_flight: Option<InFlight>,
+    pub(super) in_flight: Option<Box<InFlight>>,
 }
 
 /// Runs while a task is asked for more and sends nothing.
@@ -65,12 +65,19 @@ impl Content {
             Self::Text(text) => {
                 Poll::Ready((!text.is_empty()).then(|| Ok(Frame::data(std::mem::take(text)))))
             }
-            Self::Backend(FromTask { body, idle_timer, .. }) => {
+            Self::Backend(FromTask { body, idle_timer, in_flight, .. }) => {
                 let polled = Pin::new(body).poll_frame(cx);
-                match idle_timer {
+                let polled = match idle_timer {
                     Some(timer) => timer.check(polled, cx),
                     None => polled,
+                };
+                match (in_flight, &polled) {
+                    (None, _) => {}
+                    (Some(in_flight), Poll::Pending) => in_flight.waits(),
+                    (Some(in_flight), Poll::Ready(Some(Err(_)))) => in_flight.end(Some(true)),
+                    (Some(in_flight), Poll::Ready(_)) => in_flight.progressed(),
                 }
+                polled
             }
             Self::Compressed(compressed) => compressed.poll_frame(cx),
         }

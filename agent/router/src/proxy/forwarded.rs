@@ -19,7 +19,7 @@ pub(super) const PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefi
 /// The other end of a connection, or the client that its PROXY header names.
 pub(crate) struct Peer {
     address: IpAddr,
-    is_tls: bool,
+    pub(super) is_tls: bool,
     text: HeaderValue,
     /// What tasks are told about the first request, since the next ones mostly have the same host.
     first: OnceLock<Description>,

@@ -1,7 +1,6 @@
 //! Upgrades to another protocol, such as WebSocket, after which the router only copies bytes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue, Request, Response, Version, header};
 use hyper::upgrade::OnUpgrade;
@@ -11,6 +10,7 @@ use super::download::FromTask;
 use super::headers::{has_token, items, strip};
 use super::page::Page;
 use crate::connection::Connection;
+use crate::counter::Counted;
 use crate::load::InFlight;
 
 /// A client's wish to upgrade.
@@ -64,7 +64,8 @@ impl Upgrade {
         strip(response.headers_mut(), |_| false);
         announce(response.headers_mut(), chosen);
         let in_flight = response.body_mut().in_flight.take();
-        tokio::spawn(tunnel(self.client, hyper::upgrade::on(response), connection, in_flight));
+        let open = response.body_mut().open.take();
+        tokio::spawn(tunnel(self.client, hyper::upgrade::on(response), connection, in_flight, open));
         Ok(())
     }
 }
@@ -74,19 +75,16 @@ async fn tunnel(
     client: OnUpgrade,
     backend: OnUpgrade,
     connection: Arc<Connection>,
-    _in_flight: Option<InFlight>,
+    _in_flight: Option<Box<InFlight>>,
+    _open: Option<Counted>,
 ) {
     let copy = async {
         let (client, backend) = tokio::try_join!(client, backend).ok()?;
         tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(backend)).await.ok()
     };
-    let drained = async {
-        connection.drain.cancelled().await;
-        let limit = connection.table.get().timeouts.drain_ms;
-        tokio::time::sleep(Duration::from_millis(limit.into())).await;
-    };
+
     tokio::select! {
         _ = copy => {}
-        () = drained => {}
+        () = connection.drained() => {}
     }
 }

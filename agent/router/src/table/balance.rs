@@ -26,7 +26,7 @@ pub(crate) struct Task {
     /// The value of the sticky cookie. It is the same on every router.
     pub(crate) id: String,
     avoid_until: AtomicU64,
-    /// Its requests from this route and router, until their responses end. Upgraded connections do not count.
+    /// Its requests from this route and router, until their responses or upgraded connections end.
     open: Counter,
     pub(crate) meter: Option<TaskMeter>,
 }
@@ -37,6 +37,11 @@ impl Task {
         if let Some(meter) = &self.meter {
             meter.count_outcome(is_error);
         }
+    }
+
+    /// Counts a request as open. Also at the only task, since the request may outlast the start of a second.
+    pub(crate) fn count(&self) -> Option<Counted> {
+        self.open.add(usize::MAX)
     }
 
     pub(crate) fn avoid(&self) {
@@ -60,7 +65,6 @@ struct Group {
 pub(crate) struct Balancer {
     groups: Vec<Group>,
     position: AtomicU64,
-    has_choice: bool,
 }
 
 impl Balancer {
@@ -91,8 +95,8 @@ impl Balancer {
             }
         };
         let position = previous.map_or(0, |old| old.position.load(Relaxed)).into();
-        let has_choice = backends.iter().any(|backend| backend.addresses.len() > 1);
-        Self { groups: backends.iter().enumerate().map(group).collect(), position, has_choice }
+
+        Self { groups: backends.iter().enumerate().map(group).collect(), position }
     }
 
     /// Gives it the meters of the `backends` that it was made from.
@@ -113,11 +117,6 @@ impl Balancer {
         for meter in self.groups.iter().filter(is_needed).flat_map(|group| &group.meter) {
             meters.wake(meter);
         }
-    }
-
-    /// Counts a request as open at `task`, where that makes a difference.
-    pub(crate) fn count(&self, task: &Task) -> Option<Counted> {
-        self.has_choice.then(|| task.open.add(usize::MAX)).flatten()
     }
 
     /// The task that a sticky cookie names, if it is still there and accepts connections.

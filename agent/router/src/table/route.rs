@@ -147,6 +147,26 @@ impl Route {
         })
     }
 
+    /// For the tasks of a service that publishes a port of the router. That is a proxy with time limits of its own.
+    pub(super) fn fallback(
+        tasks: &[std::net::SocketAddr],
+        previous: Option<&Self>,
+        timeouts: &Timeouts,
+    ) -> Option<Self> {
+        let route = config::Route {
+            backends: vec![Backend { weight: 1, addresses: tasks.to_vec(), ..Backend::default() }],
+            timeouts: RouteTimeouts {
+                connect_ms: None,
+                response_ms: Some(0),
+                idle_ms: Some(0),
+                hold_ms: Some(0),
+            },
+            ..config::Route::default()
+        };
+        let siblings = previous.map_or(&[][..], std::slice::from_ref);
+        Self::new(&route, siblings, timeouts, &mut Connectors::default()).ok().filter(|_| !tasks.is_empty())
+    }
+
     /// Stands in for a route that cannot be used, whose requests must not go to a wider one.
     pub(super) fn invalid(route: &config::Route) -> Option<Self> {
         let bare = config::Route { path: route.path.clone(), ..config::Route::default() };

@@ -60,8 +60,8 @@ async fn an_upgraded_connection_is_load_until_it_closes() {
     assert!(head(&mut client).await.starts_with("HTTP/1.1 101"));
     router.change(|_| ()).await;
     let concurrency = async || {
-        let before = router.client.load().await.unwrap()["web"];
-        let after = router.client.load().await.unwrap()["web"];
+        let before = router.client.load().await.unwrap()["web"].clone();
+        let after = router.client.load().await.unwrap()["web"].clone();
         (after.open_micros - before.open_micros) / (after.elapsed_micros - before.elapsed_micros)
     };
     assert_eq!(concurrency().await, 1);
@@ -77,9 +77,9 @@ async fn a_canary_that_refuses_connections_has_errors_although_its_clients_see_n
     for _ in 0..2 {
         assert_eq!(router.codes(&["shop.test"]).await, "200");
     }
-    let load = router.client.load().await.unwrap()["web"];
+    let load = router.client.load().await.unwrap()["web"].clone();
     assert!(load.canary_errors > 0 && load.canary_errors == load.canary_requests, "{load:?}");
     router.change(|config| config.routes[0].backends[0].canary_id = 8).await;
-    let load = router.client.load().await.unwrap()["web"];
+    let load = router.client.load().await.unwrap()["web"].clone();
     assert_eq!([load.requests, load.canary_id, load.canary_errors], [2, 8, 0]);
 }

@@ -1,5 +1,7 @@
 //! Messages of a controller, and what a host makes of them.
 
+use proto::v1::FabricName;
+
 use super::*;
 
 fn address(network: &str, address: &str) -> NetworkAddress {
@@ -37,7 +39,14 @@ fn service(virtual_address: &[&str]) -> FabricService {
         aliases: vec!["www".into()],
     };
     let ports = task("", 0, "", "", false).ports;
-    FabricService { service_id: "s".into(), name: "web".into(), names: vec![name], ports }
+    FabricService {
+        compose_name: String::new(),
+        may_sleep: false,
+        service_id: "s".into(),
+        name: "web".into(),
+        names: vec![name],
+        ports,
+    }
 }
 
 fn everything() -> Fabric {

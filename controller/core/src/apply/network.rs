@@ -188,11 +188,21 @@ pub(super) fn address(state: &mut State, service: &mut Service) -> Result<(), Re
         wanted.remove(&held.network);
     }
     let missing: Vec<NetworkId> = wanted.into_iter().collect();
-    let Some(addresses) = state.take_addresses(&missing) else {
+    let Some(addresses) = state.take_addresses_for(&service.spec.container, &missing) else {
         let full = missing.iter().find(|id| state.free_addresses(id, 1) == 0);
         let name = full.and_then(|id| state.network(id)).map(|network| network.spec.name.clone());
         return Err(Refusal::NetworkFull { network: name.unwrap_or_default() });
     };
     service.addresses.extend(addresses);
+    for asked in &service.spec.networks {
+        let Some(network) = state.network_by_name(&asked.network) else { continue };
+        for fixed in asked.addresses.iter().filter(|fixed| state.is_free(network, **fixed)) {
+            let own = service
+                .addresses
+                .iter_mut()
+                .filter(|held| held.network == network.id && held.address.is_ipv4() == fixed.is_ipv4());
+            own.for_each(|held| held.address = *fixed);
+        }
+    }
     Ok(())
 }

@@ -48,6 +48,9 @@ pub(crate) fn carry_out(state: &mut State, change: &Change, at: Timestamp) -> Op
         Change::Schedule { service, version, next, runs } => {
             super::revision::schedule(state, *service, *version, *next, *runs, at)
         }
+        Change::EndRun { service, version, timed_out } => {
+            super::revision::end_run(state, *service, *version, *timed_out)
+        }
         Change::Update { service, spec_version, progress } => {
             super::revision::progress(state, *service, *spec_version, progress, at)
         }
@@ -121,6 +124,8 @@ fn create(state: &mut State, service: ServiceId, new: &New, at: Timestamp) -> Op
         slot_volumes: Vec::new(),
         route_ports: crate::RoutePorts::default(),
         is_done: false,
+        joined: BTreeMap::new(),
+        is_draining: false,
         trace: owner.trace.clone(),
     };
     state.put_task(task);
@@ -153,8 +158,10 @@ fn place(state: &mut State, id: TaskId, node: NodeId, at: Timestamp) -> Option<E
     }
     let generic = generic::choose(&state.free_generic(target, None), &task.spec.container.generic)?;
     let networks = state.networks_of(&task.spec);
-    let task = Task::clone(task);
-    let addresses = state.take_addresses(&networks)?;
+    let owners = crate::colocation::tasks_to_join(state, &task.spec, task.slot).ok()?;
+    let joined = owners.iter().map(|owner| (owner.spec.service_name.clone(), owner.id)).collect();
+    let task = Task { joined, ..Task::clone(task) };
+    let addresses = state.take_addresses_for(&task.spec.container, &networks)?;
     let node_id = Some(node);
     let message = String::new();
     let state_now = TaskState::Assigned;

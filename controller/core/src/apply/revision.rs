@@ -73,9 +73,35 @@ pub(super) fn schedule(
     let mut service = Service::clone(known?);
     if runs {
         service.spec_version = next_number(state, &service);
-        (service.revised_at, service.waits) = (at, false);
+        service.revised_at = at;
+        service.waits = false;
+        service.run_ended = false;
     }
     service.next_run = Some(next);
+    state.put_service(service);
+    Some(Event::ServiceUpdated(id))
+}
+
+/// After a new revision: a scheduled job that `waits` gets it with its next run, and finishes the `open_run` as that began.
+pub(super) fn defer(state: &State, service: &mut Service, waits: bool, open_run: Option<Revision>) {
+    service.waits = waits;
+    if service.spec.mode.is_job() {
+        service.run_ended = false;
+        service.previous = open_run.filter(|_| waits && state.generation() >= crate::generation::COMPOSE);
+    }
+}
+
+pub(super) fn end_run(state: &mut State, id: ServiceId, version: u64, timed_out: bool) -> Option<Event> {
+    let known = state.service(&id).filter(|service| service.version == version)?;
+    let mut service = Service {
+        run_ended: !known.waits,
+        run_timed_out: timed_out,
+        previous: None,
+        ..Service::clone(known)
+    };
+    service.keep_logins(None);
+    // Only releases addresses, so it cannot fail.
+    let _ = network::address(state, &mut service);
     state.put_service(service);
     Some(Event::ServiceUpdated(id))
 }
@@ -110,13 +136,14 @@ pub(super) fn roll_back(
     let spec = admitted.spec;
     let mut service = Service::clone(service);
     service.remember_spec(&spec);
+    let open_run = service.open_run();
     revise(state, &mut service, template, at);
     service.previous = None;
     if !spec.mode.is_job() {
         let message = format!("returning to revision {number}, as asked");
         service.update = started(state, UpdateState::RollingBack, message, at);
     }
-    service.waits = spec.schedule.is_some();
+    defer(state, &mut service, spec.schedule.is_some(), open_run);
     service.spec = spec;
     service.spec.wake();
     service.trace = trace.map(Arc::from);

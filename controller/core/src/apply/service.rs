@@ -88,6 +88,8 @@ pub(super) fn create(
         revised_at: at,
         next_run: None,
         waits: spec.schedule.is_some(),
+        run_ended: false,
+        run_timed_out: false,
         spec,
         previous: None,
         history: Vec::new(),
@@ -142,13 +144,17 @@ pub(super) fn update(
     let mut events = vec![Event::ServiceUpdated(id)];
     if admitted.spec.schedule != service.spec.schedule {
         service.next_run = None;
-        service.waits &= admitted.spec.schedule.is_some();
+        if admitted.spec.schedule.is_none() {
+            service.run_timed_out = false;
+            revision::defer(state, &mut service, false, None);
+        }
     }
     let is_revised = template != *service.template;
     if is_revised {
         let is_now = template.force != service.template.force || admitted.spec.schedule.is_none();
+        let open_run = service.open_run();
         revision::begin(state, &mut service, template, at);
-        service.waits = !is_now;
+        revision::defer(state, &mut service, !is_now, open_run);
         events.push(Event::UpdateMoved { service: id, state: service.update.state });
     }
     service.keep_logins(source.login.as_ref());
@@ -163,6 +169,7 @@ pub(super) fn update(
     network::address(state, &mut service)?;
     state.begin();
     state.put_service(service);
+    steering::set_draining(state, &id, u32::MAX);
     Ok(events)
 }
 
@@ -174,9 +181,11 @@ pub(super) fn refresh_files(state: &mut State, id: &ServiceId, at: Timestamp) ->
         return None;
     }
     let template = TaskSpec { files, ..TaskSpec::clone(&service.template) };
+    let open_run = service.open_run();
     revision::begin(state, &mut service, template, at);
     steering::begin_update(state, &mut service);
-    service.waits = service.spec.schedule.is_some();
+    let waits = service.spec.schedule.is_some();
+    revision::defer(state, &mut service, waits, open_run);
     service.updated_at = at;
     let moved = service.update.state;
     state.put_service(service);

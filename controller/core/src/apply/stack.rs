@@ -82,6 +82,11 @@ fn take(state: &State, stack: &mut Stack, step: &StackStep, at: Timestamp) -> Re
             // Nobody returns to it, so it need not hold on to its secrets and credentials.
             revision.content = Arc::default();
         }
+        StackStep::Fail { reason } => {
+            revision.state = StackState::Failed;
+            revision.message.clone_from(reason);
+            stack.rollout = None;
+        }
         StackStep::Finish { problems } => {
             let problems = [rollout.problems.as_slice(), problems].concat();
             finish(revision, &problems);

@@ -1,5 +1,6 @@
 //! Steps of autoscaling, and how the canary stage of an update begins and ends.
 
+use crate::Task;
 use crate::{
     apply::revision,
     command::Progress,
@@ -17,17 +18,43 @@ fn find(state: &State, id: ServiceId) -> Result<Service, Refusal> {
     service.ok_or_else(|| Refusal::NotFound { object: format!("service {id}") })
 }
 
+fn find_version(state: &State, id: ServiceId, version: u64) -> Result<Service, Refusal> {
+    let service = find(state, id)?;
+    if service.version != version {
+        let object = format!("service {}", service.spec.name);
+        return Err(Refusal::Stale { object, have: service.version, read: version });
+    }
+    Ok(service)
+}
+
+pub(super) fn drain(
+    state: &mut State,
+    id: ServiceId,
+    version: u64,
+    keep: u32,
+) -> Result<Vec<Event>, Refusal> {
+    find_version(state, id, version)?;
+    state.begin();
+    set_draining(state, &id, keep);
+    Ok(vec![Event::ServiceUpdated(id)])
+}
+
+/// Makes exactly the tasks in the slots above `keep` drain.
+pub(super) fn set_draining(state: &mut State, id: &ServiceId, keep: u32) {
+    let wrong =
+        state.tasks_of_service(id).filter(|task| task.is_wanted() && task.is_draining != (task.slot > keep));
+    for task in wrong.cloned().collect::<Vec<_>>() {
+        state.put_task(Task { is_draining: task.slot > keep, ..Task::clone(&task) });
+    }
+}
+
 pub(super) fn scale(
     state: &mut State,
     id: ServiceId,
     version: u64,
     replicas: u32,
 ) -> Result<Vec<Event>, Refusal> {
-    let mut service = find(state, id)?;
-    if service.version != version {
-        let object = format!("service {}", service.spec.name);
-        return Err(Refusal::Stale { object, have: service.version, read: version });
-    }
+    let mut service = find_version(state, id, version)?;
     service.spec.autoscale_to(replicas);
     state.begin();
     state.put_service(service);

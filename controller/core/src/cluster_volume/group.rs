@@ -47,7 +47,9 @@ fn users<'a>(state: &'a State, service: &'a Arc<Service>) -> impl Iterator<Item 
     let spec = &service.spec;
     let has_anonymous = state.slot_volumes(&spec.name, 1).next().is_some();
     let differ = has_anonymous || spec.options.mounts.iter().any(|mount| mount.source.contains("{{"));
-    let slots = match spec.mode.is_global() || !has_anonymous && spec.options.mounts.is_empty() {
+    let slots = match spec.mode.is_global()
+        || !has_anonymous && spec.options.mounts.is_empty() && spec.affinity.group.is_empty()
+    {
         true => 0,
         false if differ => spec.replicas.max(1),
         false => 1,

@@ -106,6 +106,15 @@ pub enum Change {
         /// Whether it also runs now.
         runs: bool,
     },
+    /// The run of a scheduled job is over. Since generation 14.
+    EndRun {
+        /// The job.
+        service: ServiceId,
+        /// Its version when this was decided; left out when it has another by now.
+        version: u64,
+        /// It has reached its time limit.
+        timed_out: bool,
+    },
     /// The update of a service moves on.
     Update {
         /// The service.

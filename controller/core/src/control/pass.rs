@@ -106,6 +106,7 @@ impl Pass {
         // Services with tasks on a node that just went down, or on a volume that moves, are touched in the draft.
         let mut services = services;
         services.extend(draft.state.services_touched_since(state.version()));
+        services.extend(crate::colocation::affected(&draft.state, &services));
         for service in &services {
             self.reconcile(&mut draft, service, now, ids);
         }

@@ -18,6 +18,9 @@ use crate::{
 const CRASH_LOOP: u32 = 3;
 const CRASH_WINDOW: Duration = Duration::from_secs(3600);
 
+/// How late the run of a job may be.
+const MAX_RUN_DELAY: Duration = Duration::from_secs(60);
+
 /// The replicas that a service should have. Those that have done their work and are not restarted do not count.
 #[derive(Debug)]
 pub struct Replicas<'a> {
@@ -117,10 +120,12 @@ pub(super) fn check(report: &mut Report<'_>) {
         let replicas = Replicas::of(state, service);
         if service.spec.mode.is_job() {
             check_job(report, service, &replicas);
+            check_schedule(report, service);
             continue;
         }
         check_update(report, service);
         check_steering(report, service);
+        check_compose_promises(report, service);
         match replicas.slots.iter().find_map(|slot| slot.crash_loop(service, report.now)) {
             Some(last) => add_crash_loop(report, service, &replicas, last),
             None => {
@@ -230,6 +235,39 @@ fn check_job(report: &mut Report<'_>, service: &Service, replicas: &Replicas<'_>
             since: Some(task.created_at),
             ..warning("job-failed", "service", name)
         });
+    }
+}
+
+fn check_schedule(report: &mut Report<'_>, service: &Service) {
+    let name = &service.spec.name;
+    let missed = service.next_run.filter(|due| report.now.since(*due) > MAX_RUN_DELAY);
+    let summary = match missed {
+        Some(_) => format!("job {name} is overdue: its last run has not ended"),
+        None if service.run_timed_out => format!("the last run of job {name} was stopped at its time limit"),
+        None => return,
+    };
+    report.add(Finding {
+        summary,
+        command: format!("ctl service ps {name}"),
+        since: missed,
+        ..warning("job-overdue", "service", name)
+    });
+}
+
+/// What a service would have under Compose, and runs without.
+fn check_compose_promises(report: &mut Report<'_>, service: &Service) {
+    let name = &service.spec.name;
+    if let Some(address) = service.missing_addresses().next() {
+        report.add(Finding {
+            summary: format!("service {name} does not have its fixed address {address}, which was not free"),
+            command: format!("ctl service update --force {name}"),
+            ..warning("fixed-address", "service", name)
+        });
+    }
+    if service.spec.affinity.group == *name
+        && crate::colocation::volumes(report.state, &service.spec).is_none()
+    {
+        report.add(Finding { summary: format!("service {name} and those that need its node run apart, because their data is on several nodes"), command: "ctl volume ls --cluster".to_owned(), ..warning("colocation", "service", name) });
     }
 }
 

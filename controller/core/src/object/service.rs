@@ -131,9 +131,16 @@ pub struct Service {
     /// Whether the current revision waits for that time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub waits: bool,
+    /// Whether the last run of a scheduled job is over. Nothing starts before the next one then, not even on a new node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub run_ended: bool,
+    /// Whether the last run that has ended was stopped at its time limit.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub run_timed_out: bool,
     /// What new tasks run: container and ports of `spec`, shared by all of them.
     pub template: Arc<TaskSpec>,
-    /// Where a failing update returns to; kept, with its ports, until the update has completed.
+    /// Where a failing update returns to; kept, with its ports, until the update has completed. Of a scheduled
+    /// job that was changed during a run, what that run began with.
     pub previous: Option<Revision>,
     /// What was wanted before, the latest last: at most [`HISTORY`].
     #[serde(default)]
@@ -214,9 +221,26 @@ impl Service {
         })
     }
 
-    /// The earlier revision that a slot beyond the canary keeps, also for its new tasks.
+    /// The earlier revision that a slot beyond the canary, or the run of a job, keeps, also for its new tasks.
     pub(crate) fn held_back(&self, slot: u32) -> Option<&Revision> {
-        self.previous.as_ref().filter(|_| self.update.canary.is_some_and(|canary| slot > canary.slots))
+        self.previous
+            .as_ref()
+            .filter(|_| self.waits || self.update.canary.is_some_and(|canary| slot > canary.slots))
+    }
+
+    /// Of a job, the revision that its run in progress began with.
+    pub(crate) fn open_run(&self) -> Option<Revision> {
+        if self.waits {
+            self.previous.clone()
+        } else {
+            (self.spec.mode.is_job() && !self.run_ended).then(|| self.revision())
+        }
+    }
+
+    /// The fixed addresses that it has asked for and not got.
+    pub fn missing_addresses(&self) -> impl Iterator<Item = &core::net::IpAddr> {
+        let fixed = self.spec.networks.iter().flat_map(|network| &network.addresses);
+        fixed.filter(|fixed| self.addresses.iter().all(|held| held.address != **fixed))
     }
 
     /// The revision that a slot is to run.

@@ -71,7 +71,7 @@ pub enum StackState {
     RollingBack,
     /// The stack is as it was before.
     RolledBack,
-    /// Undoing it failed too.
+    /// Undoing it failed too, or there was nothing to return to.
     Failed,
     /// Everything is being removed, the stack last.
     Removing,
@@ -197,6 +197,11 @@ pub enum StackStep {
         /// Why.
         reason: String,
     },
+    /// Ends a first deploy as failed, and leaves its services as they are. Since generation 14.
+    Fail {
+        /// Why.
+        reason: String,
+    },
     /// Gives the revision its outcome.
     Finish {
         /// Services that could not be restored.
@@ -217,6 +222,16 @@ impl Stack {
         let rollout = self.rollout.as_ref()?;
         let revision = self.revisions.last()?;
         Some(if revision.state == StackState::RollingBack { &rollout.before } else { &revision.content })
+    }
+
+    /// Whether no deploy has worked yet, and one that failed has left its services running.
+    #[must_use]
+    pub fn is_unfinished(&self) -> bool {
+        self.current().is_none()
+            && self
+                .revisions
+                .iter()
+                .any(|revision| revision.state == StackState::Failed && !revision.content.services.is_empty())
     }
 
     /// The revisions that worked, the newest first.

@@ -3,6 +3,7 @@
 //! `desired` is written by controllers only, `state` by the agent that owns the task only, and both only grow:
 //! of two reports the larger state is the later one, whatever order they arrive in.
 
+use std::collections::BTreeMap;
 use std::{fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
@@ -247,6 +248,12 @@ pub struct Task {
     pub is_done: bool,
     /// W3C trace context of what caused it.
     pub trace: Option<Arc<str>>,
+    /// The tasks whose namespaces it joins, by the name of their service, from the moment it has a node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub joined: BTreeMap<String, TaskId>,
+    /// The autoscaler is about to remove it: it gets no new connections, and finishes those that it has.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_draining: bool,
 }
 
 impl Task {
@@ -299,6 +306,18 @@ impl Task {
     #[must_use]
     pub fn takes_connections(&self) -> bool {
         self.desired == Desired::Running && self.state == TaskState::Running
+    }
+
+    /// Whether it is to run, and is not healthy yet.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.desired == Desired::Running && self.state < TaskState::Running
+    }
+
+    /// Whether it takes connections, but does not listen yet on a port of its routes.
+    #[must_use]
+    pub fn awaits_port(&self) -> bool {
+        self.takes_connections() && self.running_since.is_none()
     }
 
     /// Whether its container was made, and with it its volumes.

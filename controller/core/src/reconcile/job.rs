@@ -1,7 +1,10 @@
 //! Jobs: in each slot a task ends with success once for the current revision. Another revision begins all of it again, and
-//! so does each time of its schedule, unless the last run has not ended by then: then it follows on that.
+//! so does each time of its schedule (`scheduled.rs`). No task starts while one that it follows is still stopping.
 //! A [one-off job](crate::one_off) gets one task, and no other when that ends or is lost.
 
+use std::sync::Arc;
+
+use super::scheduled;
 use crate::{
     command::Change,
     ids::Ids,
@@ -19,13 +22,28 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     let mut outcome = Outcome::default();
     let Some(service) = view.job() else { return outcome };
     let is_one_off = one_off::is_one_off(&service.spec.container);
+    let is_open = service.open_run().is_some();
     let mut busy = 0;
     let mut open = Vec::new();
     for (number, slot) in view.wanted_slots() {
+        let awaited =
+            slot.lost().filter_map(|task| scheduled::awaited_until(&view.state, service, task)).max();
+        if let Some(until) = awaited.filter(|until| *until > now && is_open) {
+            outcome.look_again(until);
+            busy += 1;
+            continue;
+        }
         for task in slot.wanted_but_lost() {
             outcome.changes.push(Change::Desire { task: task.id, desired: Desired::Shutdown });
         }
-        let is_old = |task: &Task| task.spec_version != service.spec_version && !service.waits;
+        let is_old = |task: &Task| match is_open {
+            true => task.spec_version != service.spec_version_of(number),
+            false => service.run_ended || service.run_timed_out,
+        };
+        // A node that has no room must not keep the next run from all others.
+        let is_stuck = |task: &Task| {
+            service.spec.mode.is_global() && task.is_unplaced() && scheduled::is_due(service, now)
+        };
         let is_over = |task: &Task| {
             is_old(task) || view.must_leave(task) || is_one_off && one_off::never_starts(service, task)
         };
@@ -37,20 +55,24 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
                 slot.settle(&view.state, &mut outcome.changes);
                 slot.poll_writers(&view.state, now, &mut outcome);
             }
-            busy += 1;
+            busy += usize::from(!slot.wanted().all(|task| is_stuck(task)));
         } else if is_one_off {
             if slot.newest().is_none() && !service.spec.labels.contains_key(one_off::START_LABEL) {
                 outcome.changes.push(Past::default().create(service.id, number, Desired::Ready, ids));
             }
-        } else if !service.waits
-            && let Some(past) = next(service, slot, now, &mut outcome)
-        {
+        } else if is_open && let Some(past) = next(service, number, slot, now, &mut outcome) {
             open.push((number, slot, past));
         }
     }
-    if busy == 0 && open.is_empty() && outcome.due.is_none() {
-        schedule(service, now, &mut outcome);
-    }
+    let is_idle = busy == 0 && open.is_empty() && outcome.due.is_none();
+    let has_container = |slot: &Slot| slot.is_stopping() || slot.wanted().any(|task| task.holds_resources());
+    let is_of_last_run = |task: &Arc<Task>| {
+        task.holds_resources()
+            && !view.state.is_lost(task)
+            && task.spec_version != service.spec_version_of(task.slot)
+    };
+    let is_clear = !view.slots().flat_map(Slot::tasks).any(is_of_last_run);
+    open.retain(|(_, slot, _)| is_clear && !has_container(slot));
     let most = if service.spec.max_concurrent == 0 { u32::MAX } else { service.spec.max_concurrent };
     let room = usize::try_from(most).unwrap_or(usize::MAX).saturating_sub(busy);
     for (number, slot, past) in open.into_iter().take(room) {
@@ -59,32 +81,19 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     // What is done on a node stays done while that is away.
     let beyond = view.slots_beyond().flat_map(Slot::tasks).filter(|task| task.is_wanted());
     outcome.changes.extend(beyond.map(|task| Change::Desire { task: task.id, desired: Desired::Shutdown }));
+    scheduled::plan(view, service, is_idle, now, &mut outcome);
     outcome
 }
 
-/// What follows for a job that has nothing to do.
-fn schedule(service: &Service, now: Timestamp, outcome: &mut Outcome) {
-    let id = service.id;
-    let version = service.version;
-    match service.next_run {
-        _ if service.spec.schedule.is_none() => {}
-        Some(next) if next > now => outcome.look_again(next),
-        known => {
-            let next = Timestamp::default();
-            let runs = known.is_some();
-            outcome.changes.push(Change::Schedule { service: id, version, next, runs });
-        }
-    }
-}
-
 /// What the next task of a slot without one inherits; `None` when there is none to come now.
-fn next(service: &Service, slot: &Slot, now: Timestamp, outcome: &mut Outcome) -> Option<Past> {
-    let mut own = slot.tasks().filter(|task| task.spec_version == service.spec_version);
+fn next(service: &Service, number: u32, slot: &Slot, now: Timestamp, outcome: &mut Outcome) -> Option<Past> {
+    let revision = service.spec_version_of(number);
+    let mut own = slot.tasks().filter(|task| task.spec_version == revision);
     if own.any(|task| task.state == TaskState::Complete) {
         return None;
     }
-    let Some(ended) = slot.ended(service.spec_version) else { return Some(Past::default()) };
-    let due = restart::due(service, ended)?;
+    let Some(ended) = slot.ended(revision) else { return Some(Past::default()) };
+    let due = restart::due(service, ended).filter(|_| !scheduled::is_due(service, now))?;
     if due > now {
         outcome.look_again(due);
         return None;

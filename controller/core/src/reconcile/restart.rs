@@ -20,6 +20,9 @@ pub const MAX_DELAY: Duration = Duration::from_secs(30);
 /// A task that ran this long was no failure of its start.
 pub const STABLE: Duration = Duration::from_secs(30);
 
+/// Retries in one run of a scheduled job, unless its policy has another limit. With the default pauses they take three minutes.
+const MAX_SCHEDULED_RETRIES: u32 = 10;
+
 /// Failures in a row, `task` included.
 #[must_use]
 pub fn failures(task: &Task) -> u32 {
@@ -51,7 +54,7 @@ fn is_answered(policy: &RestartPolicy, mode: Mode, task: &Task) -> bool {
 #[must_use]
 pub fn due(service: &Service, task: &Task) -> Option<Timestamp> {
     let policy = &service.spec.restart;
-    if !is_answered(policy, service.spec.mode, task) {
+    if service.run_ended || !is_answered(policy, service.spec.mode, task) {
         return None;
     }
     let pause = match policy.delay_ms {
@@ -59,7 +62,11 @@ pub fn due(service: &Service, task: &Task) -> Option<Timestamp> {
         None => delay(failures(task)),
     };
     let due = task.since.plus(pause);
-    if policy.max_attempts == 0 || task.attempts.count < policy.max_attempts {
+    let max_attempts = match policy.max_attempts {
+        0 if service.spec.schedule.is_some() => MAX_SCHEDULED_RETRIES,
+        stated => stated,
+    };
+    if max_attempts == 0 || task.attempts.count < max_attempts {
         return Some(due);
     }
     policy.window().map(|window| task.attempts.since.plus(window).max(due))

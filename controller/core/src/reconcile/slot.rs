@@ -35,6 +35,8 @@ pub struct View {
     wanted: BTreeSet<u32>,
     /// Nodes that do not match the constraints of the current revision.
     excluded: BTreeSet<NodeId>,
+    /// Where the services run that it is colocated with, if its tasks are to follow them there.
+    group_node: Option<NodeId>,
 }
 
 impl View {
@@ -71,7 +73,17 @@ impl View {
             Some(service) => (1..=service.spec.replicas).collect(),
             None => BTreeSet::new(),
         };
-        Self { state: state.clone(), service, slots, wanted, excluded }
+        // A job finishes where it is, and a task in the namespaces of another is replaced when that one is.
+        let follows = |service: &&Arc<Service>| {
+            !service.spec.mode.is_job() && service.spec.options.joined_services().next().is_none()
+        };
+        let group_node = service
+            .as_ref()
+            .filter(follows)
+            .and_then(|service| crate::colocation::node(state, &service.spec));
+        let group_node =
+            group_node.filter(|node| schedule::unavailability(node).is_none()).map(|node| node.id);
+        Self { state: state.clone(), service, slots, wanted, excluded, group_node }
     }
 
     /// The service, if its tasks are to run for ever.
@@ -104,13 +116,14 @@ impl View {
         self.slots.values()
     }
 
-    /// Whether a task has to go elsewhere: it was asked to, its node is drained, or does not match any more.
+    /// Whether a task has to go elsewhere: it was asked to, its group has moved, or its node is drained or does not match any more.
     pub(crate) fn must_leave(&self, task: &Task) -> bool {
         let Some(node) = task.node.and_then(|id| self.state.node(&id)) else { return false };
         let current = self.service.as_ref().is_some_and(|service| service.spec_version == task.spec_version);
         let is_excluded =
             || task.spec.container.constraints().any(|rule| rule.evicts() && !rule.allows(node));
         task.moves
+            || self.group_node.is_some_and(|id| id != node.id)
             || node.availability == Availability::Drain
                 && cluster_volume::drained_holder(&self.state, task).is_none()
             || current && self.excluded.contains(&node.id) && is_excluded()

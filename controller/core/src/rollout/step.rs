@@ -42,10 +42,18 @@ pub fn step(deployer: &mut impl Deployer, state: &State, stack: &Stack, at: Time
         Next::Release(commands) | Next::Remove(commands) => {
             (StackStep::Advance { applied: Vec::new(), skipped: BTreeMap::new() }, commands)
         }
-        Next::Undo(reason) => (StackStep::Undo { reason }, Vec::new()),
+        Next::Undo(reason) => (failure(state, stack, reason), Vec::new()),
         Next::Finish { cleanup, problems } => (StackStep::Finish { problems }, cleanup),
     };
     Some(Command::ChangeStack { name: stack.name.clone(), version: stack.version, step, commands, at })
+}
+
+fn failure(state: &State, stack: &Stack, reason: String) -> StackStep {
+    if super::first_start::is_first_deploy(state, stack) {
+        StackStep::Fail { reason }
+    } else {
+        StackStep::Undo { reason }
+    }
 }
 
 /// The plan was checked, but the cluster may have changed since: a refusal fails a deploy, and is skipped by an undo.
@@ -72,7 +80,7 @@ fn apply(
                 applied.push(name);
             }
             Err(why) if is_undo => drop(skipped.insert(name, why.to_string())),
-            Err(why) => return (StackStep::Undo { reason: format!("service {name}: {why}") }, Vec::new()),
+            Err(why) => return (failure(state, stack, format!("service {name}: {why}")), Vec::new()),
         }
     }
     (StackStep::Advance { applied, skipped }, commands)

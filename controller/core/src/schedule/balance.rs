@@ -53,6 +53,7 @@ fn movable<'a>(state: &'a State, service: &Service, node: &NodeId) -> Vec<&'a Ar
         is_current
             && task.is_wanted()
             && task.desired == Desired::Running
+            && service.spec.affinity.is_empty()
             && crate::volume::pinning(state, service, &task.spec, task.slot).is_empty()
     };
     let mut here: Vec<&Arc<Task>> = state.tasks_on_node(node).filter(may_move).collect();

@@ -24,6 +24,7 @@ use crate::{
 /// Whether a task is placed here and not with its like.
 pub(super) fn has_data(state: &State, task: &Task) -> bool {
     volume::sources_of(task).next().is_some()
+        || state.service(&task.service).is_some_and(|service| !service.spec.affinity.is_empty())
         || volume::has_local_state(&task.spec)
         || protection::awaits_images(state)
         || state.slot_volumes(&task.spec.service_name, task.slot).next().is_some()
@@ -60,7 +61,12 @@ pub(super) fn place(
     if !state.records_volumes() {
         changes.clear();
     }
-    changes.push(Change::Place { task: task.id, node: problem.take(ordinal, &need) });
+    let place = Change::Place { task: task.id, node: problem.take(ordinal, &need) };
+    // The next task of its group follows it.
+    if !service.spec.affinity.group.is_empty() {
+        carry_out(state, &place, now);
+    }
+    changes.push(place);
     changes
 }
 
@@ -83,6 +89,8 @@ fn choose(
         let what = if volume.is_finishing() { "moved" } else { "restored" };
         return Err(format!("waits for its data: volume {} is being {what}", volume.name));
     }
+    crate::colocation::tasks_to_join(state, &task.spec, task.slot)
+        .map_err(|owner| format!("waits for a task of {owner}, whose namespaces it joins"))?;
     let drained = cluster_volume::drained_holder(state, task).and_then(|node| problem.ordinal(&node.id));
     let drained = drained.filter(|ordinal| fits_while_drained(&problem.rows[*ordinal], need));
     let ordinal =
@@ -141,7 +149,9 @@ fn needs_of_group(state: &State, need: &Need, service: &Service, slot: u32) -> O
     let stack = state.stack_of(&service.spec.container)?;
     let locate = |name: &str| volume::locate(state, &stack.name, name);
     let mut own = volume::sources(&service.spec.name, &service.spec.options, slot);
-    own.find(|source| source.can_be_claimed() && locate(&source.name).is_none())?;
+    if service.spec.affinity.group.is_empty() || need.beside.is_some() {
+        own.find(|source| source.can_be_claimed() && locate(&source.name).is_none())?;
+    }
     let specs: Vec<&ServiceSpec> = match stack.wanted() {
         Some(content) => content.services.iter().map(|service| &service.spec).collect(),
         None => state.services_of_stack(&stack.name).map(|service| &service.spec).collect(),
@@ -149,11 +159,12 @@ fn needs_of_group(state: &State, need: &Need, service: &Service, slot: u32) -> O
     let ties = |source: &Source<'_>| {
         locate(&source.name).map_or(source.can_be_claimed(), |known| known.nodes.len() == 1)
     };
-    let group = group::of(&service.spec, slot, &specs, ties);
+    let own = specs.iter().copied().find(|spec| spec.name == service.spec.name).unwrap_or(&service.spec);
+    let group = group::of(own, slot, &specs, ties);
     let mut shared = need.clone();
     shared.volumes.extend(group.volumes.iter().filter_map(|name| locate(name)));
     let others = || group.services.iter().filter(|other| other.name != service.spec.name);
-    shared.constraints.extend(others().flat_map(|other| other.container.constraints()));
+    shared.constraints.extend(others().flat_map(|other| other.constraints()));
     let mut roomy = shared.clone();
     for other in others() {
         roomy.reserved = roomy.reserved.plus(other.container.reservations);

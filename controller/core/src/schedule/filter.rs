@@ -40,6 +40,8 @@ pub enum Reason {
     Constraint(Constraint),
     /// It does not have this data of the task's stack: `volume shop_db`.
     Data(String),
+    /// The services that the task is colocated with run on another node.
+    Apart,
     /// Too little processor is left, in billionths of a core.
     Processor {
         /// What the task reserves.
@@ -84,6 +86,7 @@ impl fmt::Display for Reason {
             Self::Enough(most) => write!(f, "has {most} of its tasks already, the maximum per node"),
             Self::Constraint(constraint) => write!(f, "does not match {constraint}"),
             Self::Data(data) => write!(f, "lacks {data}"),
+            Self::Apart => f.write_str("lacks the services that it runs beside"),
             Self::Processor { wanted, free } => {
                 write!(f, "lacks CPU: {} free, {} wanted", Cores(*free), Cores(*wanted))
             }
@@ -125,6 +128,7 @@ impl Reason {
                 (format!("does not match {constraint}"), format!("do not match {constraint}"))
             }
             Self::Data(data) => (format!("lacks {data}"), format!("lack {data}")),
+            Self::Apart => (self.to_string(), "lack the services that it runs beside".to_owned()),
             Self::Processor { wanted, .. } => {
                 let wanted = Cores(*wanted);
                 (format!("lacks CPU ({wanted} wanted)"), format!("lack CPU ({wanted} wanted)"))
@@ -157,6 +161,7 @@ pub(super) fn fits_while_drained(row: &Row<'_>, need: &Need) -> bool {
 /// Why a node that takes tasks does not take this one.
 fn unsuitability(row: &Row<'_>, need: &Need) -> Option<Reason> {
     mismatch(row.node, need)
+        .or(need.beside.filter(|node| *node != row.node.id).map(|_| Reason::Apart))
         .or_else(|| processor(row, need))
         .or_else(|| memory(row, need))
         .or_else(|| units(row, need))

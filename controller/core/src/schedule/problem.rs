@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use crate::colocation;
 use crate::{
     ids::{NodeId, ServiceId},
     object::{Node, Service, Task, TaskSpec, TaskState, Volume},
@@ -200,6 +201,8 @@ pub(super) struct Need {
     pub(super) volumes: Vec<Arc<Volume>>,
     /// One of its volumes has a size.
     pub(super) btrfs: bool,
+    /// The node of the services that it is colocated with.
+    pub(super) beside: Option<NodeId>,
 }
 
 impl Need {
@@ -215,6 +218,7 @@ impl Need {
             max_per_node: placement.max_per_node,
             preferences: placement.preferences.iter().filter_map(|text| preference(text).ok()).collect(),
             strategy: placement.strategy,
+            beside: None,
             volumes: Vec::new(),
             btrfs: spec
                 .options
@@ -226,7 +230,31 @@ impl Need {
 
     /// Of a task in this slot.
     pub(super) fn of_slot(state: &State, spec: &TaskSpec, service: &Arc<Service>, slot: u32) -> Self {
-        Self { volumes: volume::pinning(state, service, spec, slot), ..Self::of(spec, Some(service)) }
+        let mut need =
+            Self { volumes: volume::pinning(state, service, spec, slot), ..Self::of(spec, Some(service)) };
+        need.constraints.extend(service.spec.affinity.constraints());
+        if !service.spec.affinity.group.is_empty() {
+            let joined =
+                colocation::tasks_to_join(state, spec, slot).ok().and_then(|tasks| tasks.first()?.node);
+            let of_group = || {
+                colocation::node(state, &service.spec).filter(|node| super::unavailability(node).is_none())
+            };
+            need.beside = joined.or_else(|| Some(of_group()?.id));
+            // A member that no node matches must not keep the others from running.
+            let others = colocation::members(state, &service.spec)
+                .into_iter()
+                .filter(|other| other.name != service.spec.name);
+            let all: Vec<Constraint> =
+                others.flat_map(crate::ServiceSpec::constraints).chain(need.constraints.clone()).collect();
+            let suits = |node: &Arc<Node>| {
+                all.iter().all(|rule| rule.allows(node))
+                    && need.volumes.iter().all(|volume| volume.allows(&node.id))
+            };
+            if state.nodes().any(suits) {
+                need.constraints = all;
+            }
+        }
+        need
     }
 
     /// Of the task that a service would get with one more replica.

@@ -54,6 +54,11 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
+    /// The distributed images that carry its project's files.
+    pub fn archive_images(&self) -> impl Iterator<Item = &String> {
+        self.files.iter().map(|file| &file.image).filter(|image| !image.is_empty())
+    }
+
     /// Its placement constraints, which were checked when the service was stated, and that of its image.
     pub fn constraints(&self) -> impl Iterator<Item = Constraint> {
         let parsed = self.placement_constraints.iter().filter_map(|text| Constraint::parse(text).ok());

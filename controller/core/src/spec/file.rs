@@ -58,6 +58,9 @@ pub struct ServiceFile {
     /// It is a tar.gz with the content of the volume that is mounted at `target`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_archive: bool,
+    /// Of an archive that is too large for the log: the distributed image whose only layer it is.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub image: String,
 }
 
 impl ServiceFile {
@@ -81,6 +84,11 @@ impl ServiceFile {
         }
         if self.is_archive && !self.variable.is_empty() {
             return Err(format!("{} is an archive, and cannot be a variable", self.source));
+        }
+        let is_distributed = super::registry(&self.image) == crate::peers::CLUSTER
+            && container_spec::image::pinned(&self.image).is_some();
+        if !(self.image.is_empty() || self.is_archive && is_distributed) {
+            return Err("only an archive has an image, and that is a distributed one".to_owned());
         }
         let path = self.path();
         let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');

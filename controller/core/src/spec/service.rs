@@ -10,6 +10,7 @@ use std::{
 use container_spec::{autoscale::Autoscale, canary::Canary, route::Route};
 use serde::{Deserialize, Serialize};
 
+use super::{Affinity, ComposeService, constraint::Constraint};
 use crate::spec::{ContainerSpec, Mode, Options, Placement, RestartPolicy, Schedule, UpdatePolicy};
 
 /// Transport of a published port.
@@ -123,6 +124,9 @@ pub struct ServiceNetwork {
     pub network: String,
     /// Further names of the service on it.
     pub aliases: Vec<String>,
+    /// The virtual addresses that it asks for. It gets another in place of one that is taken.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<IpAddr>,
 }
 
 /// Where the name of a service leads.
@@ -188,9 +192,37 @@ pub struct ServiceSpec {
     /// The JSON that a client of Docker's API last sent. It is only kept for reading it back, and may be outdated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker_spec: Option<Arc<str>>,
+    /// Of a scheduled job, the seconds after which a run is stopped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run_timeout_seconds: Option<u32>,
+    /// Set by a deploy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compose: Option<ComposeService>,
+    /// Set by a deploy.
+    #[serde(skip_serializing_if = "Affinity::is_empty")]
+    pub affinity: Affinity,
 }
 
 impl ServiceSpec {
+    /// The constraints of its container, and those that follow from its devices.
+    pub(crate) fn constraints(&self) -> impl Iterator<Item = Constraint> {
+        self.container.constraints().chain(self.affinity.constraints())
+    }
+
+    /// Whether Compose would create this source of a bind mount.
+    pub(crate) fn creates_path(&self, path: &str) -> bool {
+        self.compose.as_ref().is_some_and(|compose| compose.creatable_paths.contains(path))
+    }
+
+    /// Whether it has hooks, joins namespaces or has project files in an image, which agents know from generation 14 on.
+    #[must_use]
+    pub fn needs_compose_agents(&self) -> bool {
+        !self.options.post_start.is_empty()
+            || !self.options.pre_stop.is_empty()
+            || self.options.joined_services().next().is_some()
+            || self.container.archive_images().next().is_some()
+    }
+
     /// The first route that leads to its tasks.
     #[must_use]
     pub fn route_to_tasks(&self) -> Option<&Route> {
@@ -223,6 +255,12 @@ impl ServiceSpec {
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        let has_addresses = self.networks.iter().any(|network| !network.addresses.is_empty());
+        let is_noted = self.compose.is_some() || !self.affinity.is_empty();
+        if is_noted || has_addresses || self.run_timeout_seconds.is_some() || self.needs_compose_agents() {
+            return crate::generation::COMPOSE;
+        }
+
         let mut keeps =
             self.options.mounts.iter().filter_map(|mount| mount.volume.options.get("backup-keep"));
         if keeps.any(|keep| keep.contains(|unit: char| unit.is_ascii_uppercase() || "yw".contains(unit))) {

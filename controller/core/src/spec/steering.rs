@@ -12,6 +12,12 @@ impl ServiceSpec {
         self.autoscale.is_some() && self.replicas == 0
     }
 
+    /// Whether it is scaled to zero while nothing uses it.
+    #[must_use]
+    pub fn may_sleep(&self) -> bool {
+        self.autoscale.as_ref().is_some_and(|policy| policy.min == 0)
+    }
+
     /// The most replicas that it has without a user's change.
     #[must_use]
     pub fn max_replicas(&self) -> u32 {

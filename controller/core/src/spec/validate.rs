@@ -56,6 +56,9 @@ impl ServiceSpec {
             return Err(broken("replicas", format!("must be at most {MAX_REPLICAS}, not {}", self.replicas)));
         }
         slots(self)?;
+        if self.run_timeout_seconds.is_some() && self.schedule.is_none() {
+            return Err(broken("run_timeout_seconds", "is for jobs with a schedule"));
+        }
         super::steering::validate(self)?;
         labels("labels", self.labels.iter())?;
         ports(self)?;
@@ -176,6 +179,12 @@ fn networks(spec: &ServiceSpec) -> Result<(), SpecError> {
         if let Some(alias) = network.aliases.iter().find(|alias| !is_name(alias)) {
             let rule = format!("{alias:?} must be a host name: letters, digits, \"-\", \"_\" and \".\"");
             return Err(broken(format!("networks[{index}].aliases"), rule));
+        }
+        if network.addresses.len() > 2 {
+            return Err(broken(
+                format!("networks[{index}].addresses"),
+                "at most one of each family is allowed",
+            ));
         }
         if network.aliases.len() > MAX_ALIASES {
             let rule = format!("at most {MAX_ALIASES} are allowed, not {}", network.aliases.len());

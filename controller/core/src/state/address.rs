@@ -67,8 +67,29 @@ impl State {
         Some(taken)
     }
 
+    /// The same, but none that a service of the container's stack is about to get as its fixed address.
+    pub(crate) fn take_addresses_for(
+        &mut self,
+        container: &crate::ContainerSpec,
+        networks: &[NetworkId],
+    ) -> Option<Vec<NetworkAddress>> {
+        let coming = self
+            .stack_of(container)
+            .and_then(|stack| stack.wanted())
+            .into_iter()
+            .flat_map(|content| &content.services);
+        let fixed: Vec<IpAddr> = coming
+            .flat_map(|service| &service.spec.networks)
+            .flat_map(|network| network.addresses.iter().copied())
+            .collect();
+        // Each attempt continues after the addresses of the one before.
+        let mut attempts = (0..=fixed.len()).map_while(|_| self.take_addresses(networks));
+        attempts.find(|taken| !taken.iter().any(|held| fixed.contains(&held.address)))
+    }
+
     /// Whether a member of a network may have this address, and nobody has.
-    pub(crate) fn is_free(&self, network: &Network, address: IpAddr) -> bool {
+    #[must_use]
+    pub fn is_free(&self, network: &Network, address: IpAddr) -> bool {
         let offers = |pool: &AddressPool| {
             pool.subnet.contains(address) && pool.gateway() < address && address < pool.subnet.last()
         };

@@ -350,7 +350,10 @@ impl Index {
         match (old, new) {
             (None, None) => {}
             (Some(old), Some(new)) => {
-                if old.takes_connections() != new.takes_connections() {
+                let told = |task: &Task| {
+                    [task.takes_connections(), task.is_starting(), task.awaits_port(), task.is_draining]
+                };
+                if told(old) != told(new) {
                     self.endpoints.touch(new.id, version);
                 }
             }

@@ -10,9 +10,10 @@ use std::{
 
 use container_spec::{autoscale::Autoscale, settings::Amount};
 
+use super::drain::Draining;
 use super::{
     TOLERANCE,
-    load::{Load, Signal},
+    load::{Samples, Signal},
     scale,
 };
 use crate::{command::Command, object::Service, state::State, time::Timestamp};
@@ -78,6 +79,7 @@ pub(super) struct Autoscaler {
     problem: Option<String>,
     /// When it last had no problem.
     healthy_at: Timestamp,
+    draining: Draining,
 }
 
 impl Autoscaler {
@@ -91,6 +93,7 @@ impl Autoscaler {
             obstacle: None,
             problem: None,
             healthy_at: now,
+            draining: Draining::default(),
         }
     }
 
@@ -98,9 +101,10 @@ impl Autoscaler {
         &mut self,
         state: &State,
         service: &Service,
-        load: Load,
+        samples: &Samples,
         now: Timestamp,
     ) -> Option<Command> {
+        let load = samples.load(state, service, &self.policy, now);
         let current = service.spec.replicas;
         if current > std::mem::replace(&mut self.replicas, current) {
             self.recommended.insert(current, now);
@@ -131,14 +135,16 @@ impl Autoscaler {
         self.recommended.retain(|replicas, at| *replicas > recommendation && now.since(*at) < delay.get());
         self.recommended.insert(recommendation, now);
         let highest = self.recommended.last_key_value().map_or(current, |(replicas, _)| *replicas);
-        let replicas = highest.min(current).max(recommendation);
-        (replicas != current).then(|| {
+        let (replicas, drain) =
+            self.draining.step(state, service, highest.min(current).max(recommendation), samples, now);
+        let scaled = (replicas != current).then(|| {
             let reason = match self.needs.first() {
                 Some(need) if replicas > 0 => need.describe(&self.policy),
                 _ => format!("no request for {delay}"),
             };
             scale(service, replicas, reason, now)
-        })
+        });
+        scaled.or(drain)
     }
 
     fn needs(&self, service: &Service, now: Timestamp) -> Vec<Need> {
@@ -190,6 +196,11 @@ impl Autoscaler {
         let last_needed_at = self.recommended.range(service.spec.replicas..).map(|(_, at)| *at).max();
         if let Some(obstacle) = &self.obstacle {
             lines.push(format!("does not scale down: {obstacle}"));
+        } else if self.draining.count() > 0 {
+            lines.push(format!(
+                "scales down once {} of its tasks have finished their requests and connections",
+                self.draining.count()
+            ));
         } else if let Some(problem) = &self.problem {
             lines.push(problem.clone());
         } else if let Some(at) = last_needed_at.filter(|at| *at < now) {

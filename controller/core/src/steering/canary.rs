@@ -46,7 +46,7 @@ impl Trial {
             at: now,
         };
 
-        let CanaryCounts { requests, errors, .. } = self.total();
+        let CanaryCounts { requests, errors, slow, .. } = self.total();
         let limit = analysis.max_error_percent;
         let min_requests = u64::from(analysis.min_requests);
         // Even if all the requests that are still lacking succeed.
@@ -56,6 +56,9 @@ impl Trial {
         }
         let too_few = || format!("it got {requests} requests, and min-requests is {min_requests}");
         let doubt = samples.silent_router(state, service).or_else(|| (requests < min_requests).then(too_few));
+        let may_fail = 100.0 * (errors as f64 + slow as f64) > limit.get() * (requests as f64 + slow as f64);
+        let doubt =
+            doubt.or_else(|| (slow > 0 && may_fail).then(|| format!("{slow} requests are still unanswered")));
         let Some(doubt) = doubt else { return is_due.then(|| end(true, self.summary())) };
         let deadline = Seconds(service.spec.update.progress().as_secs()).max(analysis.duration);
         (age? >= deadline.get())
@@ -69,6 +72,7 @@ impl Trial {
             id: self.id,
             requests: sum(|counts| counts.requests),
             errors: sum(|counts| counts.errors),
+            slow: sum(|counts| counts.slow),
         }
     }
 

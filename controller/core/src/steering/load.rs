@@ -27,7 +27,7 @@ pub struct Sample {
 }
 
 /// What one router has sent to one service.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct RouteLoad {
     /// Requests that began.
     pub requests_per_second: f64,
@@ -35,6 +35,8 @@ pub struct RouteLoad {
     pub concurrency: f64,
     /// Those that went to its canary.
     pub canary: CanaryCounts,
+    /// The addresses of the tasks that have an open request or an upgraded connection.
+    pub busy: BTreeSet<core::net::IpAddr>,
 }
 
 /// The requests that one router has sent to a canary since that began.
@@ -44,8 +46,10 @@ pub struct CanaryCounts {
     pub id: u64,
     /// All of them.
     pub requests: u64,
-    /// Those that got a 5xx or no response.
+    /// Those that got a 5xx, no response or only a part of one.
     pub errors: u64,
+    /// Further ones that have waited for seconds, and have not ended.
+    pub slow: u64,
 }
 
 /// The load of one task.
@@ -57,6 +61,8 @@ pub struct TaskLoad {
     pub metric: Option<f64>,
     /// Why the gauge could not be read.
     pub metric_error: String,
+    /// Connections to it that are open or new, other than those of routers.
+    pub connections: Option<u32>,
 }
 
 /// What a service can be scaled by.
@@ -104,6 +110,12 @@ impl Samples {
         }
         let busy = sample.routes.iter().filter(|(_, load)| load.requests_per_second + load.concurrency > 0.0);
         self.requested.extend(busy.map(|(name, _)| name.clone()));
+        let used = sample
+            .tasks
+            .iter()
+            .filter(|(_, load)| load.connections > Some(0))
+            .filter_map(|(id, _)| state.task(id));
+        self.requested.extend(used.map(|task| task.spec.service_name.clone()));
         self.latest.insert(node, (now, sample));
     }
 
@@ -113,6 +125,22 @@ impl Samples {
 
     pub(super) fn route(&self, node: &NodeId, service: &Service) -> Option<&RouteLoad> {
         self.latest.get(node)?.1.routes.get(&service.spec.name)
+    }
+
+    /// Whether its node and all routers have said, at `since` or later, that nobody uses a task.
+    pub(super) fn is_idle(&self, state: &State, service: &Service, task: &Task, since: Timestamp) -> bool {
+        let fresh =
+            |node: &NodeId| self.latest.get(node).filter(|(at, _)| *at >= since).map(|(_, sample)| sample);
+        let has_no_request =
+            |route: &RouteLoad| !task.addresses.iter().any(|held| route.busy.contains(&held.address));
+        let mut routers = routers(state).filter(|_| counts_requests(service));
+        let own = task.node.and_then(|node| fresh(&node)?.tasks.get(&task.id));
+        own.is_some_and(|load| load.connections.unwrap_or(0) == 0)
+            && routers.all(|node| {
+                fresh(&node.id)
+                    .and_then(|sample| sample.routes.get(&service.spec.name))
+                    .is_some_and(has_no_request)
+            })
     }
 
     /// Says so if the requests of a service are not all known.

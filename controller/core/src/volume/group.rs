@@ -1,4 +1,4 @@
-//! Services that must run on one node because they share volumes, directly or through a third service.
+//! Services that must run on one node because they share volumes or are colocated, directly or through a third service.
 
 use std::collections::BTreeSet;
 
@@ -39,6 +39,9 @@ pub fn of<'a>(
     let mut group = Group::default();
     let mut found = vec![first];
     while let Some(spec) = found.pop() {
+        if !spec.affinity.group.is_empty() {
+            found.extend(others.extract_if(.., |other| other.affinity.group == spec.affinity.group));
+        }
         for source in pinning(spec) {
             if group.volumes.insert(source.name.clone()) && ties(&source) {
                 found.extend(

@@ -1,6 +1,9 @@
 //! Before a deploy: compares the data that its services mount with what the nodes say they have. Data that exists is used
 //! where it is, and a deploy whose tasks could only wait, or start without their data, is refused.
 
+mod new_path;
+mod room;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -16,6 +19,9 @@ use crate::{
     spec::ServiceSpec,
     state::State,
 };
+
+/// How many missing volumes and paths one message names.
+const MAX_REFUSALS: usize = 10;
 
 /// A volume or path that one node has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,12 +46,33 @@ pub struct Survey {
     pub places: Vec<String>,
     /// What may go wrong all the same.
     pub warnings: Vec<String>,
+    /// The name of the node of each service that can run on only one.
+    pub only_nodes: BTreeMap<String, String>,
 }
 
 /// The volumes and paths that nodes are asked for.
 #[must_use]
 pub fn questions(specs: &[&ServiceSpec]) -> BTreeSet<String> {
     users(specs).into_keys().collect()
+}
+
+/// What else they are asked for: devices, and the folders above paths that may have to be created.
+#[must_use]
+pub fn further_questions(specs: &[&ServiceSpec]) -> BTreeSet<String> {
+    let creatable = specs.iter().flat_map(|spec| &spec.compose).flat_map(|compose| &compose.creatable_paths);
+    let parents = creatable.flat_map(|path| new_path::parents(path)).map(str::to_owned);
+    parents.chain(specs.iter().flat_map(|spec| devices(spec)).cloned()).collect()
+}
+
+/// The paths of a service's devices.
+pub(crate) fn devices(spec: &ServiceSpec) -> impl Iterator<Item = &String> {
+    spec.options
+        .isolation
+        .devices
+        .devices
+        .iter()
+        .map(|device| &device.host)
+        .filter(|path| path.starts_with('/'))
 }
 
 /// Those of them that are to be a plugin's, with its name.
@@ -80,18 +107,35 @@ pub fn survey(
 ) -> Result<Survey, String> {
     let mut warnings = plan::check_sharing(state, stack, specs)?;
     warnings.extend(plan::data_left(state, stack, specs));
-    let mut surveyor = Surveyor { state, stack, specs, answers, located: BTreeMap::new(), warnings };
+    let mut surveyor = Surveyor {
+        state,
+        stack,
+        specs,
+        answers,
+        located: BTreeMap::new(),
+        new_paths: BTreeSet::new(),
+        only_nodes: BTreeMap::new(),
+        warnings,
+    };
     let users = users(specs);
     let mut open = Vec::new();
+    let mut refusals = Vec::new();
     for (name, users) in &users {
         surveyor.check_writers(name, users)?;
-        if surveyor.find(name, users)? == Outcome::OneOfSeveral {
-            open.push((name, users));
+        match surveyor.find(name, users) {
+            Ok(Outcome::OneOfSeveral) => open.push((name, users)),
+            Ok(Outcome::Decided) => {}
+            Err(why) => refusals.push(why),
         }
+    }
+    if !refusals.is_empty() {
+        refusals.truncate(MAX_REFUSALS);
+        return Err(refusals.join(". Also: "));
     }
     for (name, users) in open {
         surveyor.choose(name, users)?;
     }
+    surveyor.place_new_paths(&users);
     for spec in specs.iter().filter(|spec| !spec.mode.is_global()) {
         group::slots(spec).try_for_each(|slot| surveyor.check_placement(spec, slot))?;
     }
@@ -115,6 +159,9 @@ struct Surveyor<'a> {
     /// The nodes of what exists; none: each node has its own.
     located: BTreeMap<String, BTreeMap<NodeId, String>>,
     warnings: Vec<String>,
+    /// The paths that are created.
+    new_paths: BTreeSet<String>,
+    only_nodes: BTreeMap<String, String>,
 }
 
 impl<'a> Surveyor<'a> {
@@ -243,6 +290,9 @@ impl<'a> Surveyor<'a> {
         }
         let must_exist =
             |source: &Source<'_>| source.mount.kind == Kind::Bind && !source.mount.bind.create_source;
+        if users.iter().any(|(spec, source)| must_exist(source) && spec.creates_path(name)) {
+            return self.create_path(name);
+        }
         if let Some((spec, _)) = users.iter().find(|(_, source)| must_exist(source)) {
             return Err(format!(
                 "service {}: no node has the path {name}{silence}; create it on the node that is to hold its data, or \
@@ -256,83 +306,6 @@ impl<'a> Surveyor<'a> {
         Ok(())
     }
 
-    /// The nodes on which the group of a slot could run, and that group.
-    fn room(&self, spec: &'a ServiceSpec, slot: u32) -> (Vec<&'a Node>, group::Group<'a>) {
-        let ties = |source: &Source<'_>| {
-            self.located.get(&source.name).map_or(source.can_be_claimed(), |nodes| nodes.len() == 1)
-        };
-        let group = group::of(spec, slot, self.specs, ties);
-        let constraints: Vec<_> =
-            group.services.iter().flat_map(|spec| spec.container.constraints()).collect();
-        let places: Vec<_> = group.volumes.iter().filter_map(|name| self.located.get(name)).collect();
-        let fits = |node: &&Node| {
-            constraints.iter().all(|constraint| constraint.allows(node))
-                && places.iter().all(|nodes| nodes.is_empty() || nodes.contains_key(&node.id))
-        };
-        (self.state.nodes().map(AsRef::as_ref).filter(fits).collect(), group)
-    }
-
-    /// One of the nodes that have something of this name.
-    fn choose(&mut self, name: &str, users: &Users<'a>) -> Result<(), String> {
-        let mut rooms = users.iter().map(|(spec, _)| self.room(spec, 1).0);
-        let mut nodes = rooms.next().unwrap_or_default();
-        rooms.for_each(|room| nodes.retain(|node| room.iter().any(|other| other.id == node.id)));
-        nodes.retain(|node| self.located.get(name).is_some_and(|found| found.contains_key(&node.id)));
-        if nodes.len() > 1 && !name.starts_with('/') {
-            let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-            return Err(format!(
-                "nodes {} each have a volume {name}, and only one can hold the stack's data; remove the others (ctl volume \
-                 rm --node NODE {name}), or set x-per-node: true on the volume",
-                names.join(", ")
-            ));
-        }
-        // Without a common node, the services' constraints give each its own.
-        if let Some(node) =
-            nodes.into_iter().min_by_key(|node| (!node.takes_tasks(), self.state.usage(&node.id).tasks))
-        {
-            self.located.insert(name.to_owned(), [(node.id, node.name.clone())].into());
-        }
-        Ok(())
-    }
-
-    /// Refuses a service that its data keeps from running. One that no node matches anyway is the scheduler's to explain.
-    fn check_placement(&self, spec: &'a ServiceSpec, slot: u32) -> Result<(), String> {
-        let (room, group) = self.room(spec, slot);
-        let matches = |spec: &&ServiceSpec| {
-            self.state
-                .nodes()
-                .any(|node| spec.container.constraints().all(|constraint| constraint.allows(node)))
-        };
-        if room.is_empty() && !group.volumes.is_empty() && group.services.iter().all(matches) {
-            let services: Vec<&str> = group.services.iter().map(|spec| spec.name.as_str()).collect();
-            let places: Vec<String> = group.volumes.iter().map(|name| self.place(name)).collect();
-            return Err(format!(
-                "no node has the data of {} and matches the placement constraints: {}; change the constraints, or set \
-                 x-per-node: true on volumes of which each node may have its own",
-                services.join(", "),
-                places.join("; ")
-            ));
-        }
-        let has_host_port = spec.ports.iter().any(|port| !port.is_mesh());
-        let per_node = if has_host_port { 1 } else { spec.placement.max_per_node };
-        let is_on_one = |source: &Source<'_>| {
-            source.pins()
-                && self.located.get(&source.name).map_or(source.can_be_claimed(), |nodes| nodes.len() == 1)
-        };
-        let common = super::sources(&spec.name, &spec.options, slot)
-            .find(|source| source.name == source.mount.source && is_on_one(source));
-        match common.filter(|_| per_node != 0 && spec.replicas > per_node && !spec.mode.is_job()) {
-            Some(source) => Err(format!(
-                "service {}: its {} replicas share {} and so run on one node, which takes only {per_node} of them; set \
-                 x-per-node: true on the volume, or use fewer replicas",
-                spec.name,
-                spec.replicas,
-                title(&source.name)
-            )),
-            None => Ok(()),
-        }
-    }
-
     fn record(&self, name: &str) -> Option<Volume> {
         let epoch = self.state.volume(self.stack, name).map_or(1, |known| known.epoch + 1);
         let nodes = self.located.get(name)?.clone();
@@ -341,6 +314,7 @@ impl<'a> Surveyor<'a> {
             name: name.to_owned(),
             nodes,
             epoch,
+            is_new: self.new_paths.contains(name),
             ..Volume::default()
         })
     }
@@ -348,6 +322,9 @@ impl<'a> Surveyor<'a> {
     fn place(&self, name: &str) -> String {
         match self.record(name) {
             None => format!("{} is new, and stays on the node of its first task", title(name)),
+            Some(volume) if volume.is_new => {
+                format!("{} is new, and is created on {}", title(name), volume.place())
+            }
             Some(volume) if volume.nodes.is_empty() => format!("each node keeps its own {}", title(name)),
             Some(volume) => whereabouts(self.state, &volume),
         }
@@ -371,6 +348,6 @@ impl<'a> Surveyor<'a> {
             .filter(|volume| volume.stack == self.stack && volume.slot.as_ref().is_some_and(is_mounted));
         survey.places.extend(anonymous.map(|volume| whereabouts(self.state, volume)));
         self.warnings.dedup();
-        Survey { warnings: self.warnings, ..survey }
+        Survey { warnings: self.warnings, only_nodes: self.only_nodes, ..survey }
     }
 }

@@ -52,7 +52,11 @@ impl Site {
         for _ in 0..seconds / INTERVAL.as_secs() {
             for (node, query) in steering::queries(&cluster.state) {
                 let sample = Sample {
-                    routes: query.asks_router.then(|| ("web".to_owned(), self.route)).into_iter().collect(),
+                    routes: query
+                        .asks_router
+                        .then(|| ("web".to_owned(), self.route.clone()))
+                        .into_iter()
+                        .collect(),
                     tasks: query.tasks.iter().map(|(id, _)| (*id, self.task.clone())).collect(),
                 };
                 if !self.is_silent || node != cluster.node("n2").id {

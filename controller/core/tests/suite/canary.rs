@@ -42,7 +42,8 @@ fn crash(site: &mut Site, slot: u32) {
 
 /// Each of the two routers reports these counts from now on.
 fn report(site: &mut Site, requests: u64, errors: u64) {
-    site.route.canary = CanaryCounts { id: site.cluster.service("web").update.started_in, requests, errors };
+    site.route.canary =
+        CanaryCounts { slow: 0, id: site.cluster.service("web").update.started_in, requests, errors };
 }
 
 #[test]
@@ -90,7 +91,7 @@ fn one_replica_stays_behind_and_a_late_crash_fails_the_canary() {
 #[test]
 fn a_canary_is_promoted_only_after_one_leader_has_heard_all_routers_for_its_duration() {
     let mut site = updating("1,max-error-rate=5%");
-    site.route.canary = CanaryCounts { id: 1, requests: 50, errors: 50 };
+    site.route.canary = CanaryCounts { slow: 0, id: 1, requests: 50, errors: 50 };
     site.run(10);
     report(&mut site, 100, 5);
     site.steering = Steering::default();

@@ -82,7 +82,8 @@ impl Audience {
 }
 
 pub(crate) fn on(networks: &[&str]) -> Vec<ServiceNetwork> {
-    let network = |name: &&str| ServiceNetwork { network: (*name).into(), aliases: Vec::new() };
+    let network =
+        |name: &&str| ServiceNetwork { addresses: Vec::new(), network: (*name).into(), aliases: Vec::new() };
     networks.iter().map(network).collect()
 }
 

@@ -63,7 +63,11 @@ fn a_job_has_the_settings_of_its_origin_and_none_of_its_traffic() {
     cluster.network("back", "10.9.0.0/24");
     let mut web = spec("web", 1, 1 << 29);
     web.ports.push(PublishedPort { published: 80, target: 80, ..PublishedPort::default() });
-    web.networks.push(ServiceNetwork { network: "back".into(), aliases: vec!["www".into()] });
+    web.networks.push(ServiceNetwork {
+        addresses: Vec::new(),
+        network: "back".into(),
+        aliases: vec!["www".into()],
+    });
     web.container.labels.insert("traefik.enable".into(), "true".into());
     web.container.env = vec!["A=1".into(), "B={{.Service.Name}}".into()];
     web.container.command = vec!["serve".into()];

@@ -85,7 +85,10 @@ fn cluster() -> Cluster {
 /// None, one or both of the cluster's.
 fn networks(number: u8) -> Vec<ServiceNetwork> {
     let names = [&[][..], &["back"], &[INGRESS], &["back", INGRESS]][usize::from(number % 4)];
-    names.iter().map(|name| ServiceNetwork { network: (*name).into(), aliases: Vec::new() }).collect()
+    names
+        .iter()
+        .map(|name| ServiceNetwork { addresses: Vec::new(), network: (*name).into(), aliases: Vec::new() })
+        .collect()
 }
 
 /// With or without a digest, with new credentials, or with those that are kept forgotten.

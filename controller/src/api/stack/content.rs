@@ -14,6 +14,7 @@ use proto::v1::{self, stack_dependency::Condition};
 use tokio::task::JoinSet;
 use tonic::Status;
 
+use super::compose;
 use super::plan::{Trial, about, foreign};
 use crate::api::follow::Update;
 use crate::api::image::{self, Lookup};
@@ -142,6 +143,8 @@ pub(super) async fn asked(
     }
     for mut wanted in spec.networks {
         wanted.labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
+        let is_new = trial.state.network_by_name(&wanted.name).is_none();
+        wanted.attachable |= is_new && spec.bridge_networks.contains(&wanted.name);
         let ipv4 = !wanted.no_ipv4;
         let ipv6 = wanted.ipv6;
         let name = wanted.name.clone();
@@ -149,8 +152,10 @@ pub(super) async fn asked(
         content.networks.push(StackNetwork { spec, ipv4, ipv6 });
     }
     let mut lookups = JoinSet::new();
-    for wanted in spec.services {
+    let mut unnumbered = BTreeMap::new();
+    for mut wanted in spec.services {
         let service = service(trial, &versions, &wanted)?;
+        unnumbered.insert(service.spec.name.clone(), std::mem::take(&mut wanted.unnumbered_ports));
         lookups.spawn(look_up(trial.context.clone(), service, wanted));
     }
     while let Some(found) = lookups.join_next().await {
@@ -160,6 +165,9 @@ pub(super) async fn asked(
     }
     trial.warnings.sort();
     content.services = ordered(content.services)?;
+    for (name, ports) in unnumbered.iter().filter(|(_, ports)| !ports.is_empty()) {
+        compose::number_ports(trial, &mut content, name, ports)?;
+    }
     Ok(content)
 }
 
@@ -234,11 +242,13 @@ fn service(
         autoscale: None,
         canary: None,
         follow: None,
+        run_timeout_seconds: None,
         ..live.spec.clone()
     });
     let spec = convert::service_spec(&trial.state, wanted.spec.clone(), before.as_ref());
     let mut spec = spec.map_err(about("service", name))?;
     data::check_agents(&trial.state, &spec).map_err(about("service", name))?;
+    compose::describe(&trial.state, wanted, &mut spec)?;
     let live = live.filter(|live| live.spec.mode == spec.mode);
     for labels in [&mut spec.labels, &mut spec.container.labels] {
         labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());

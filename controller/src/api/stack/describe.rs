@@ -41,6 +41,18 @@ pub(super) fn service(
     Difference { kind: "service".to_owned(), name: new.spec.name.clone(), action, details, rollout }
 }
 
+/// A service that an earlier deploy has started, and this one waits for.
+pub(super) fn awaited(spec: &ServiceSpec) -> Difference {
+    let details = vec!["kept from the deploy that failed".to_owned()];
+    Difference {
+        kind: "service".to_owned(),
+        name: spec.name.clone(),
+        action: Action::Update,
+        details,
+        rollout: String::new(),
+    }
+}
+
 fn tasks(spec: &ServiceSpec) -> String {
     let count = match spec.replicas {
         _ if spec.mode.is_global() => "1 task on every node".to_owned(),
@@ -92,7 +104,7 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
     details.extend(listed("ports", a, b, |spec| spec.ports.iter().map(port).collect()));
     let route = |route: &Route| (route.address(), route.to_string());
     details.extend(listed("routes", a, b, |spec| spec.routes.iter().map(route).collect()));
-    let network = |on: &controller_core::ServiceNetwork| (on.network.clone(), on.aliases.join(" "));
+    let network = |on: &controller_core::ServiceNetwork| (on.network.clone(), format!("{on:?}"));
     details.extend(listed("networks", a, b, |spec| spec.networks.iter().map(network).collect()));
     let file = |file: &ServiceFile| {
         (file.source.clone(), format!("{:?}", ServiceFile { version: None, ..file.clone() }))
@@ -121,14 +133,25 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
         ("following its tag", a.follow != b.follow),
         ("canary policy", a.canary != b.canary),
         ("restart policy", a.restart != b.restart),
-        ("schedule", a.schedule != b.schedule),
-        ("restarts with a dependency", a.force != b.force),
+        ("schedule", a.schedule != b.schedule || a.run_timeout_seconds != b.run_timeout_seconds),
+        ("hooks", o.post_start != p.post_start || o.pre_stop != p.pre_stop),
+        ("nodes", a.affinity != b.affinity),
+        ("container name", is_renamed(a, b)),
+        ("restarts with a dependency", a.force != b.force && !is_renamed(a, b)),
     ];
     details.extend(settings.iter().filter(|(_, differs)| *differs).map(|(name, _)| (*name).to_owned()));
     if details.is_empty() {
         details.push(if a == b { "registry credentials" } else { "other settings" }.to_owned());
     }
     details
+}
+
+/// Whether its `container_name` changes, which takes new containers.
+pub(super) fn is_renamed(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.compose
+        .as_ref()
+        .zip(new.compose.as_ref())
+        .is_some_and(|(old, new)| old.container_name != new.container_name)
 }
 
 /// A service's labels, without the one that changes with each image that is built.

@@ -9,9 +9,11 @@ use controller_core::{
     ADMIN, Action, Command, Difference, NetworkSpec, Refusal, StackContent, StackNetwork, StackRevision,
     StackState, StackStep, State, Timestamp, is_of_stack, rollout, routes, try_apply,
 };
+use controller_core::{PublishedPort, rollout::first_start};
 use proto::v1::{self, stack_change::To};
 use tonic::Status;
 
+use super::{compose, folders};
 use super::{content, describe};
 use crate::api::follow::{self, Update};
 use crate::api::{access, backup, cluster_volume, data, route_check, trust};
@@ -34,9 +36,25 @@ pub(super) struct Plan {
     before: StackContent,
     pending: BTreeSet<String>,
     setup: Vec<Command>,
+    new_ports: Vec<PublishedPort>,
 }
 
 impl Plan {
+    /// Chooses the subnets of new networks again, since other deploys may have taken them. Answers whether the numbers that
+    /// ports were given are still free.
+    pub(super) fn refresh(&mut self, context: &Context) -> Result<bool, Status> {
+        let mut state = context.store.state();
+        let content = &self.revision.content;
+        for command in &mut self.setup {
+            let Command::CreateNetwork { spec, .. } = command else { continue };
+            if let Some(wanted) = content.networks.iter().find(|wanted| wanted.spec.name == spec.name) {
+                *spec = with_subnets(context, &state, wanted, content)?;
+            }
+            controller_core::apply(&mut state, command);
+        }
+        Ok(!compose::ports_in_use(&state).any(|taken| self.new_ports.iter().any(|port| port.overlaps(taken))))
+    }
+
     /// `None` when the stack exists and is as wanted.
     pub(super) fn into_command(self) -> Option<Command> {
         let Self { stack, version, revision, before, pending, setup, .. } = self;
@@ -61,6 +79,10 @@ pub(super) struct Trial<'a> {
     /// What is done when the revision begins, before any service changes.
     setup: Vec<Command>,
     is_rollback: bool,
+    /// The ports that have been given a number.
+    pub(super) new_ports: Vec<PublishedPort>,
+    /// Further lines of the plan.
+    pub(super) notes: Vec<String>,
 }
 
 impl Trial<'_> {
@@ -139,14 +161,28 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
     let warnings = Vec::new();
     let setup = Vec::new();
     let is_rollback = matches!(goal, Goal::RollBack { .. });
-    let mut trial =
-        Trial { context, caller, stack: &name, at, state: state.clone(), warnings, setup, is_rollback };
+    let mut trial = Trial {
+        context,
+        caller,
+        stack: &name,
+        at,
+        state: state.clone(),
+        warnings,
+        setup,
+        is_rollback,
+        new_ports: Vec::new(),
+        notes: Vec::new(),
+    };
     let number = stack.and_then(|stack| stack.revisions.last()).map_or(1, |last| last.number + 1);
     let mut revision =
         StackRevision { number, user: user_name(&state, caller), started_at: at, ..StackRevision::default() };
+    let mut folders = Vec::new();
     let mut wanted = match goal {
         Goal::Updates(updates) => content::updated(&mut trial, &before, updates)?,
-        Goal::Deploy(spec) => content::asked(&mut trial, &before, spec).await?,
+        Goal::Deploy(mut spec) => {
+            folders.append(&mut spec.folders);
+            content::asked(&mut trial, &before, spec).await?
+        }
         Goal::RollBack { number, with_volumes } => {
             let earlier = earlier(&state, &name, number)?;
             for service in &earlier.content.services {
@@ -164,28 +200,71 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
             StackContent::default()
         }
     };
-    for network in &wanted.networks {
-        self::network(&mut trial, network, &wanted)?;
-    }
-    let mut differences = services(&mut trial, &state, &mut wanted)?;
-    trial.warnings.extend(port_warning(&state, &name, &wanted));
-    // Only now: the answers tell which paths the hosts have, and the user may mount these.
-    let data = find_data(&mut trial, &state, &wanted).await?;
+    let (mut differences, data) = try_out(&mut trial, &state, &mut wanted).await?;
+    folders::check(&mut trial, &state, &wanted, folders).await?;
     let pending = differences.iter().map(|difference| difference.name.clone()).collect();
     differences.extend(describe::rest(&state, &before, &trial.state, &wanted, &name, is_removal));
     revision.differences = differences.into();
     revision.content = Arc::new(wanted);
-    let Trial { warnings, setup, .. } = trial;
+    let Trial { warnings, setup, new_ports, .. } = trial;
     let version = stack.map_or(0, |stack| stack.version);
-    Ok(Plan { stack: name, version, revision, warnings, data, before, pending, setup })
+    Ok(Plan { stack: name, version, revision, warnings, data, before, pending, setup, new_ports })
 }
 
-async fn find_data(trial: &mut Trial<'_>, live: &State, wanted: &StackContent) -> Result<Survey, ApiError> {
+/// Plans the networks, services and data of the wanted content. Returns what happens to the services, and where the data is.
+async fn try_out(
+    trial: &mut Trial<'_>,
+    live: &State,
+    wanted: &mut StackContent,
+) -> Result<(Vec<Difference>, Survey), Status> {
+    for network in &wanted.networks {
+        self::network(trial, network, wanted)?;
+    }
+    for service in &mut wanted.services {
+        compose::check_addresses(trial, &mut service.spec);
+    }
+    let is_unfinished = live.stack(trial.stack).is_some_and(|stack| stack.is_unfinished());
+    for failed in live
+        .services_of_stack(trial.stack)
+        .filter(|service| is_unfinished && first_start::has_failed(live, service))
+    {
+        trial.set_up(Command::RemoveService { id: failed.id, at: trial.at })?;
+    }
+    let mut differences = services(trial, live, wanted)?;
+    trial.warnings.extend(port_warning(live, trial.stack, wanted));
+    // Only now: the answers tell which paths the hosts have, and the user may mount these.
+    let unplaced = wanted.services.clone();
+    let data = find_data(trial, live, wanted).await?;
+    if wanted.services != unplaced {
+        differences = services(trial, live, wanted)?;
+    }
+    let mut changed: BTreeSet<String> =
+        differences.iter().map(|difference| difference.name.clone()).collect();
+    // After a failed first deploy, those that stay as they are have yet to show that they work.
+    for service in
+        wanted.services.iter().filter(|service| is_unfinished && changed.insert(service.spec.name.clone()))
+    {
+        differences.push(describe::awaited(&service.spec));
+    }
+    Ok((differences, data))
+}
+
+async fn find_data(
+    trial: &mut Trial<'_>,
+    live: &State,
+    wanted: &mut StackContent,
+) -> Result<Survey, ApiError> {
+    let mut placed = wanted.services.iter().map(|service| service.spec.clone()).collect();
+    let mut survey = data::place(trial.context, live, trial.stack, &mut placed).await?;
+    for (service, spec) in wanted.services.iter_mut().zip(placed) {
+        service.spec = spec;
+    }
+
     let specs: Vec<_> = wanted.services.iter().map(|service| &service.spec).collect();
     let overridden = specs.iter().filter(|spec| data::overrides_start_first(live, spec, true));
     let overridden: Vec<&str> = overridden.map(|spec| spec.name.as_str()).collect();
     trial.warnings.extend(data::start_first_warning(&overridden, "x-allow-overlap: true on the service"));
-    let mut survey = data::survey(trial.context, live, trial.stack, &specs).await?;
+
     trial.warnings.append(&mut survey.warnings);
     let warnings = cluster_volume::check::specs(trial.context, &trial.state, &specs, &survey.records).await?;
     trial.warnings.extend(warnings);
@@ -198,6 +277,7 @@ async fn find_data(trial: &mut Trial<'_>, live: &State, wanted: &StackContent) -
     };
     let warnings = Box::pin(deploy.describe(&mut survey)).await?;
     trial.warnings.extend(warnings);
+    survey.places.append(&mut trial.notes);
     Ok(survey)
 }
 
@@ -243,17 +323,27 @@ fn earlier(state: &State, name: &str, number: u64) -> Result<StackRevision, Stat
     Ok(revision.clone())
 }
 
+/// A new network, with free subnets where it names none.
+fn with_subnets(
+    context: &Context,
+    state: &State,
+    wanted: &StackNetwork,
+    content: &StackContent,
+) -> Result<NetworkSpec, Status> {
+    let mut spec = wanted.spec.clone();
+    let services = content.services.iter().map(|service| &service.spec);
+    let attached = services.filter(|service| service.networks.iter().any(|asked| asked.network == spec.name));
+    let members = attached.map(|service| 1 + u64::from(service.replicas)).sum();
+    let chosen = context.pools.complete_for(state, &mut spec, wanted.ipv4, wanted.ipv6, members);
+    chosen.map_err(ProposeError::Refused).map_err(about("network", &spec.name))?;
+    Ok(spec)
+}
+
 /// Creates a network that is missing. One that exists cannot change while tasks are on it.
 fn network(trial: &mut Trial<'_>, wanted: &StackNetwork, content: &StackContent) -> Result<(), Status> {
     let name = &wanted.spec.name;
     let Some(live) = trial.state.network_by_name(name) else {
-        let mut spec = wanted.spec.clone();
-        let services = content.services.iter().map(|service| &service.spec);
-        let attached = services.filter(|service| service.networks.iter().any(|asked| asked.network == *name));
-        let members = attached.map(|service| 1 + u64::from(service.replicas)).sum();
-        let chosen =
-            trial.context.pools.complete_for(&trial.state, &mut spec, wanted.ipv4, wanted.ipv6, members);
-        chosen.map_err(ProposeError::Refused).map_err(about("network", name))?;
+        let spec = with_subnets(trial.context, &trial.state, wanted, content)?;
         let create = Command::CreateNetwork { id: trial.context.ids.network(), spec, at: trial.at };
         return trial.set_up(create).map_err(about("network", name));
     };
@@ -316,7 +406,9 @@ fn try_services(
         // A restart by hand is no difference from the file.
         let follows =
             service.depends_on.iter().any(|other| other.restart && restarted.contains(&other.service));
-        service.spec.force = old.map_or(0, |old| old.spec.force.wrapping_add(follows.into()));
+        service.spec.force = old.map_or(0, |old| {
+            old.spec.force.wrapping_add((follows || describe::is_renamed(&old.spec, &service.spec)).into())
+        });
         // Neither is the way in which a client of Docker's API has written the service.
         service.spec.docker_spec = old.and_then(|old| old.spec.docker_spec.clone());
         rollout::handover::assume_ports_released(&mut state, &content, &service.spec, trial.at);

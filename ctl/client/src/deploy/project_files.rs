@@ -9,10 +9,11 @@
 //!
 //! This file asks the cluster and the local agent; `layout.rs` decides.
 
+mod home;
 mod kept;
 mod layout;
 mod place;
-mod snapshot;
+pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +26,7 @@ use tonic::Code;
 
 use crate::connect::{self, Stacks};
 use crate::error::{CommandError, Kind};
+use crate::ship::Source;
 use crate::target::Target;
 use kept::Deployed;
 
@@ -38,9 +40,11 @@ struct Local {
     is_only_node: bool,
     /// Paths that running containers write, each with the name of one.
     written: Vec<(PathBuf, String)>,
+    /// It is a node of the cluster.
+    is_node: bool,
 }
 
-/// Rewrites the project's mounts, adds their archives, and returns warnings. A dry run creates no folders.
+/// Rewrites the project's mounts, adds their archives, and returns warnings and the images to send. A dry run creates no folders.
 ///
 /// # Errors
 /// When a path is missing, too large or unreadable, or a change would leave a volume's data behind.
@@ -51,13 +55,14 @@ pub(super) async fn add(
     stack: &mut Translated,
     deployed_services: &[ServiceSpec],
     is_dry_run: bool,
-) -> Result<Vec<String>, CommandError> {
+) -> Result<(Vec<String>, Vec<Source>), CommandError> {
     let deployed = deployed(stacks, project.name(), deployed_services).await?;
     deployed.keep_shared_volumes(&mut stack.spec)?;
     if stack.project_mounts.is_empty() {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), Vec::new()));
     }
     let local = local(target, project.directory(), &stack.project_mounts).await?;
+    home::settle(target, stack, &deployed, &local).await?;
     let outcome = layout::apply(project, stack, &deployed, &local)?;
     for folder in &outcome.missing_folders {
         if is_dry_run {
@@ -76,7 +81,7 @@ pub(super) async fn add(
             .hint("create it yourself, or mount a named volume"));
         }
     }
-    Ok(outcome.warnings)
+    Ok((outcome.warnings, outcome.images.into_values().collect()))
 }
 
 async fn deployed(
@@ -123,5 +128,9 @@ async fn local(target: &Target, directory: &Path, mounts: &[ProjectMount]) -> Re
         .into_iter()
         .flatten()
         .filter_map(|data| Some((data.source.into(), data.writers.into_iter().next()?.container)));
-    Ok(Local { is_only_node: matches!(&nodes[..], [only] if only.id == node_id), written: written.collect() })
+    Ok(Local {
+        is_node: nodes.iter().any(|node| node.id == node_id),
+        is_only_node: matches!(&nodes[..], [only] if only.id == node_id),
+        written: written.collect(),
+    })
 }

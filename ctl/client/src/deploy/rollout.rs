@@ -48,6 +48,10 @@ impl Rollout {
         };
         let next = match failed.state() {
             State::RolledBack => "all of it was rolled back; the stack is as it was before".to_owned(),
+            _ if stack.revisions.iter().all(|revision| revision.state() != State::Deployed) => format!(
+                "its services stay as they are; deploy again, or remove them:  ctl stack rm {}",
+                self.stack
+            ),
             _ => self.see_tasks(),
         };
         let message = format!("the deploy of {} failed: {}", self.stack, failed.message);

@@ -1,14 +1,19 @@
 //! An image that is about to be sent, and the agents that have its blobs. Images that several agents built, each for
 //! its own architecture, are joined by an index that is made here.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use container_spec::image::{self, DEFAULT_DOMAIN};
 use proto::v1::images_client::ImagesClient;
 use proto::v1::{ImageBlob, ListImageBlobsRequest, ListImageBlobsResponse, ReadImageBlobRequest};
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
+use tokio::io::AsyncSeekExt;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::Status;
 
+use super::Layer;
 use super::PREFIX;
 use crate::connect::Host;
 use crate::error::CommandError;
@@ -17,6 +22,9 @@ const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 /// The longest manifest or index that agents accept.
 const MAX_DOCUMENT_BYTES: usize = 4 << 20;
+
+/// Bytes of a local layer in one message.
+const PIECE_BYTES: usize = 1 << 20;
 
 /// The content of a blob, piece by piece.
 pub(super) type Pieces = std::pin::Pin<Box<dyn Stream<Item = Result<Vec<u8>, Status>> + Send>>;
@@ -80,14 +88,15 @@ pub(crate) struct Source {
     pub(crate) reference: String,
     pub(super) blobs: Vec<ImageBlob>,
     parts: Vec<Part>,
-    /// What joins several parts.
-    index: Vec<u8>,
+    /// The manifests, indexes and configurations that were made here, by digest.
+    documents: BTreeMap<String, Vec<u8>>,
+    layer: Option<Arc<Layer>>,
 }
 
 impl From<Part> for Source {
     fn from(part: Part) -> Self {
         let ListImageBlobsResponse { reference, blobs, .. } = part.listed.clone();
-        Self { reference, blobs, parts: vec![part], index: Vec::new() }
+        Self { reference, blobs, parts: vec![part], documents: BTreeMap::new(), layer: None }
     }
 }
 
@@ -118,15 +127,68 @@ impl Source {
         blobs.push(ImageBlob { digest: id.clone(), size_bytes: index.len() as u64 });
         blobs.sort_by(|one, other| one.digest.cmp(&other.digest));
         blobs.dedup();
-        Ok(Some(Self { reference: reference(name, &id), blobs, parts, index }))
+        Ok(Some(Self {
+            reference: reference(name, &id),
+            blobs,
+            parts,
+            documents: [(id, index)].into(),
+            layer: None,
+        }))
+    }
+
+    /// An image of one layer, for nodes of any architecture.
+    pub(crate) fn of_layer(name: &str, layer: Layer) -> Self {
+        let mut documents = BTreeMap::new();
+        let mut add = |media_type: &str, document: Value| {
+            let bytes = document.to_string().into_bytes();
+            let id = format!("sha256:{}", hex::encode(digest(&SHA256, &bytes)));
+            let descriptor = json!({"mediaType": media_type, "digest": id, "size": bytes.len()});
+            documents.insert(id, bytes);
+            descriptor
+        };
+        let blob = ImageBlob { digest: format!("sha256:{}", layer.digest), size_bytes: layer.size };
+        let layers = json!([{"mediaType": "application/vnd.oci.image.layer.v1.tar+gzip", "digest": blob.digest, "size": layer.size}]);
+        let rootfs = json!({"type": "layers", "diff_ids": [format!("sha256:{}", layer.diff_id)]});
+        let manifests = container_spec::architecture::SUPPORTED.map(|(architecture, _)| {
+            let config = add(
+                "application/vnd.oci.image.config.v1+json",
+                json!({"architecture": architecture, "os": "linux", "rootfs": rootfs}),
+            );
+            let mut manifest = add(
+                MANIFEST,
+                json!({"schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": layers}),
+            );
+            manifest["platform"] = json!({"architecture": architecture, "os": "linux"});
+            manifest
+        });
+        let index = add(INDEX, json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests}));
+        let made = documents
+            .iter()
+            .map(|(id, bytes)| ImageBlob { digest: id.clone(), size_bytes: bytes.len() as u64 });
+        let blobs = made.chain([blob]).collect();
+        Self {
+            reference: reference(name, index["digest"].as_str().unwrap_or_default()),
+            blobs,
+            parts: Vec::new(),
+            documents,
+            layer: Some(Arc::new(layer)),
+        }
     }
 
     /// Reads one of its blobs.
     pub(super) async fn read(&self, blob: &ImageBlob) -> Result<Pieces, Status> {
-        match self.parts.iter().find(|part| part.listed.blobs.contains(blob)) {
-            Some(part) => part.read(&blob.digest).await,
-            None => Ok(Box::pin(tokio_stream::once(Ok(self.index.clone())))),
+        if let Some(part) = self.parts.iter().find(|part| part.listed.blobs.contains(blob)) {
+            return part.read(&blob.digest).await;
         }
+        if let Some(document) = self.documents.get(&blob.digest) {
+            return Ok(Box::pin(tokio_stream::once(Ok(document.clone()))));
+        }
+        let layer = self.layer.as_ref().ok_or_else(|| Status::not_found("the image has no such blob"))?;
+        let mut file = tokio::fs::File::from_std(layer.file.try_clone()?);
+        file.rewind().await?;
+        Ok(Box::pin(
+            tokio_util::io::ReaderStream::with_capacity(file, PIECE_BYTES).map(|piece| Ok(piece?.into())),
+        ))
     }
 }
 

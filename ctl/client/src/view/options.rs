@@ -16,8 +16,18 @@ use super::spec::{merged, pruned};
 
 /// All options that are set.
 pub(super) fn show(options: &TaskOptions) -> Value {
-    let TaskOptions { health, mounts, isolation, stop_grace, read_only, terminal, stdin, allow_overlap } =
-        options;
+    let TaskOptions {
+        health,
+        mounts,
+        isolation,
+        stop_grace,
+        read_only,
+        terminal,
+        stdin,
+        allow_overlap,
+        post_start,
+        pre_stop,
+    } = options;
     let own = json!({
         "health": health.as_ref().map(check),
         "mount": mounts.iter().map(mount).collect::<Vec<_>>(),
@@ -26,6 +36,8 @@ pub(super) fn show(options: &TaskOptions) -> Value {
         "tty": terminal,
         "interactive": stdin,
         "allow_overlap": allow_overlap,
+        "post_start": post_start,
+        "pre_stop": pre_stop,
     });
     merged([own, isolated(isolation)])
 }

@@ -39,6 +39,7 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
         autoscale,
         canary,
         follow,
+        run_timeout_seconds,
     } = spec;
     let v1::Schedule { cron, time_zone } = schedule.clone().unwrap_or_default();
     let tasks = json!({
@@ -54,6 +55,7 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
         "force": some(*force),
         "schedule": cron,
         "time_zone": time_zone,
+        "run_timeout_seconds": run_timeout_seconds,
         "autoscale": autoscale,
         "update_canary": canary,
         "follow": follow,
@@ -156,8 +158,8 @@ pub(super) fn pruned(value: Value) -> Value {
     }
 }
 
-fn network(v1::ServiceNetwork { network, aliases }: &v1::ServiceNetwork) -> Value {
-    json!({ "name": network, "alias": aliases })
+fn network(v1::ServiceNetwork { network, aliases, addresses }: &v1::ServiceNetwork) -> Value {
+    json!({ "name": network, "alias": aliases, "address": addresses })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a number of cores needs no 53 bits")]
@@ -173,7 +175,8 @@ fn resources(resources: Option<v1::Resources>) -> Value {
 
 fn files(files: &[v1::ServiceFile], kind: v1::FileKind) -> Vec<Value> {
     let one = |file: &v1::ServiceFile| {
-        let v1::ServiceFile { kind: _, source, version, target, uid, gid, mode, variable, is_archive } = file;
+        let v1::ServiceFile { kind: _, source, version, target, uid, gid, mode, variable, is_archive, image } =
+            file;
         pruned(json!({
             "source": source,
             "version": some(*version),
@@ -183,6 +186,7 @@ fn files(files: &[v1::ServiceFile], kind: v1::FileKind) -> Vec<Value> {
             "mode": mode.map(|mode| format!("{mode:04o}")),
             "env": variable,
             "archive": is_archive,
+            "image": image,
         }))
     };
     files.iter().filter(|file| file.kind() == kind).map(one).collect()

@@ -30,9 +30,16 @@ pub(super) struct Rule {
 
 #[derive(Debug)]
 pub(super) enum Action {
-    Sync { target: PathBuf, exec: Option<ExecSpec> },
+    Sync {
+        target: PathBuf,
+        exec: Option<ExecSpec>,
+    },
     Restart,
     Rebuild,
+    /// Of a project's folder that is mounted at `target`.
+    Merge {
+        target: PathBuf,
+    },
 }
 
 /// The rules of service `name`.
@@ -54,6 +61,23 @@ pub(super) fn of(name: &str, service: &Service, warn: impl Fn(&str)) -> Result<V
 }
 
 impl Rule {
+    /// For a path of the project that nodes have a copy of. A container keeps the single file that it has mounted, so that takes a deploy.
+    pub(super) fn of_mount(mount: &compose::ProjectMount) -> Option<Self> {
+        let action = if mount.source.is_file() {
+            Action::Rebuild
+        } else {
+            Action::Merge { target: mount.target.clone().into() }
+        };
+        Some(Self {
+            path: mount.source.clone(),
+            action,
+            initial_sync: false,
+            ignore: Patterns::new(NOISE).ok()?,
+            include: Patterns::default(),
+            context: None,
+        })
+    }
+
     fn read(rule: &WatchRule, build: Option<&Build>) -> Result<Self, String> {
         let path = rule.path.clone().ok_or("path is missing")?;
         let sync = |exec| match &rule.target {

@@ -18,6 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::scan::Changes;
 use crate::client::Client;
 use crate::connect::Host;
+use crate::deploy::project_files::snapshot::Snapshot;
 use crate::error::{CommandError, Kind};
 use crate::event::Event;
 
@@ -48,7 +49,12 @@ pub(super) async fn update(
         let packed = tokio::task::spawn_blocking(move || pack(&source, &target, &paths)).await;
         let packed = packed.map_err(std::io::Error::other).flatten();
         let file = packed.map_err(|error| CommandError::new(Kind::Environment, error.to_string()))?;
-        extract(&host, task, file).await?;
+        extract(
+            &host,
+            WriteFilesOpen { container: task.id.clone(), path: "/".into(), ..WriteFilesOpen::default() },
+            file,
+        )
+        .await?;
     }
     match exec {
         Some(exec) => run(client, &host, task, exec.clone()).await,
@@ -56,16 +62,37 @@ pub(super) async fn update(
     }
 }
 
-/// Extracts an archive in the root directory of the task's container.
-async fn extract(host: &Host, task: &Task, archive: std::fs::File) -> Result<(), CommandError> {
+/// Applies changes of a project's folder to the volume that the task has at `target`, as a deploy would.
+pub(super) async fn merge(
+    client: &Client,
+    task: &Task,
+    source: &Path,
+    target: &Path,
+    changes: &Changes,
+) -> Result<(), CommandError> {
+    let mut snapshot = Snapshot::default();
+    for name in &changes.copy {
+        snapshot.add_entry(source, name);
+    }
+    let packed =
+        tokio::task::spawn_blocking(move || snapshot.pack()).await.map_err(std::io::Error::other).flatten();
+    let (layer, _) = packed.map_err(|error| CommandError::new(Kind::Environment, error.to_string()))?;
+    let open = WriteFilesOpen {
+        container: task.id.clone(),
+        path: slashed(target).into(),
+        keep_owners: true,
+        is_project_folder: true,
+        deleted: changes.delete.iter().map(|path| slashed(path)).collect(),
+    };
+    extract(&client.target.on_node(&task.node_id).host().await?, open, layer.file).await
+}
+
+/// Sends an archive to a container.
+async fn extract(host: &Host, open: WriteFilesOpen, archive: std::fs::File) -> Result<(), CommandError> {
     let (requests, stream) = tokio::sync::mpsc::channel(4);
     let sending = async move {
         let mut archive = tokio::fs::File::from_std(archive);
-        let mut message = Message::Open(WriteFilesOpen {
-            container: task.id.clone(),
-            path: "/".into(),
-            keep_owners: false,
-        });
+        let mut message = Message::Open(open);
         loop {
             let is_last = matches!(message, Message::Complete(_));
             // An agent that takes no more says why in its answer.

@@ -20,8 +20,10 @@ pub(crate) fn mount(node: Node, context: &Context<'_>) -> Long {
     if mount.text_of("type") == "bind" && !source.is_empty() && (cfg!(windows) || !is_of_windows) {
         // No node has a drive or the home directory of Windows: such a path is this machine's, as a relative one is.
         let is_relative = !source.starts_with('/') && (cfg!(windows) || !source.starts_with('~'));
+        let is_in_home = source.starts_with('~');
         mount.set("source", context.absolute(source));
         mount.set(RELATIVE, is_relative);
+        mount.set(crate::load::IN_HOME, is_in_home);
     }
     if !mount.text_of("target").is_empty() {
         mount.set("target", slashed(&clean(Path::new(mount.text_of("target")))));

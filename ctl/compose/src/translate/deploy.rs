@@ -26,7 +26,10 @@ pub(super) fn fill(
     spec: &mut ServiceSpec,
     container: &mut ContainerSpec,
 ) -> bool {
-    spec.schedule = extensions::schedule(service);
+    if let Some((schedule, timeout)) = extensions::schedule(service) {
+        spec.schedule = Some(schedule);
+        spec.run_timeout_seconds = timeout;
+    }
     spec.autoscale = extensions::policy::<Autoscale>(service, extensions::AUTOSCALE);
     spec.follow = extensions::policy::<Follow>(service, extensions::FOLLOW);
     spec.canary = extensions::policy::<Canary>(service, extensions::CANARY);

@@ -52,10 +52,10 @@ pub(super) fn misplaced(key: &str, value: &Node, is_top_level: bool) -> Option<S
     (!is_anchor).then(|| format!("ignored; the key is {known}, and belongs in {place}"))
 }
 
-/// `x-schedule: CRON`, or a mapping with `cron` and `time_zone`. The controller checks both.
-pub(super) fn schedule(service: &Keys<'_>) -> Option<Schedule> {
+/// `x-schedule: CRON`, or a mapping with `cron`, `time_zone` and `timeout`. Returns the last in seconds. The controller checks the others.
+pub(super) fn schedule(service: &Keys<'_>) -> Option<(Schedule, Option<u32>)> {
     if !service.is_object(SCHEDULE) {
-        return Some(Schedule { cron: service.extension(SCHEDULE)?, time_zone: String::new() });
+        return Some((Schedule { cron: service.extension(SCHEDULE)?, time_zone: String::new() }, None));
     }
     let keys = service.object(SCHEDULE);
     let time_zone = keys.extension("time_zone").unwrap_or_default();
@@ -63,7 +63,13 @@ pub(super) fn schedule(service: &Keys<'_>) -> Option<Schedule> {
     if cron.is_none() {
         keys.error("", "has no cron; write for example {cron: \"0 3 * * *\", time_zone: Europe/Berlin}");
     }
-    Some(Schedule { cron: cron?, time_zone })
+    let timeout = keys.extension("timeout").and_then(|text| {
+        container_spec::notation::duration(&text).map_err(|why| keys.error("timeout", why)).ok()
+    });
+    Some((
+        Schedule { cron: cron?, time_zone },
+        timeout.map(|time| time.as_millis().div_ceil(1000).try_into().unwrap_or(u32::MAX)),
+    ))
 }
 
 /// A policy in the notation of its flag, or as a mapping with the same keys.

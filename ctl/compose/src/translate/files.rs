@@ -65,6 +65,7 @@ pub(super) fn mounted(service: &Keys<'_>, stack: &Stack<'_>) -> Vec<ServiceFile>
                 keys.error("mode", "must be at most 0777; write it with a leading 0, as in 0440");
             }
             files.push(ServiceFile {
+                image: String::new(),
                 kind: kind.into(),
                 source: stack.name_of(section(kind), &source),
                 version: 0,

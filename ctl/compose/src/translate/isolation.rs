@@ -31,7 +31,7 @@ pub(super) fn isolation(keys: &Keys<'_>, stack: &Stack<'_>) -> Isolation {
         init: keys.flag("init"),
         expose: exposed(keys),
         confinement: confinement(keys, stack),
-        namespaces: NamespaceModes { network: networks::mode(keys, stack), ..namespaces(keys) },
+        namespaces: NamespaceModes { network: networks::mode(keys, stack), ..namespaces(keys, stack) },
         sysctls: keys.pairs("sysctls"),
         ..Isolation::default()
     }
@@ -87,15 +87,13 @@ fn profile(file: &str, stack: &Stack<'_>) -> Result<String, String> {
     profile.map(|json| json.to_string()).map_err(|error| format!("it is not valid JSON: {error}"))
 }
 
-fn namespaces(keys: &Keys<'_>) -> NamespaceModes {
+fn namespaces(keys: &Keys<'_>, stack: &Stack<'_>) -> NamespaceModes {
     let own = |key| {
-        let mode = keys.text(key);
-        if !mode.starts_with("service:") && !mode.starts_with("container:") {
-            return mode;
-        }
-        keys.error(key, "tasks cannot join another container, which may be on another node; run both programs in one container");
-        String::new()
+        stack.joined(keys, key).map_or_else(|| keys.text(key), |service| format!("container:{service}"))
     };
+    if keys.text("userns_mode").contains(':') {
+        keys.error("userns_mode", "expected host, or nothing");
+    }
     keys.refuse(
         "uts",
         "each task has its own host name; use hostname: \"{{.Node.Hostname}}\" for that of its node",
@@ -104,7 +102,7 @@ fn namespaces(keys: &Keys<'_>) -> NamespaceModes {
         pid: &own("pid"),
         ipc: &own("ipc"),
         cgroup: &keys.text("cgroup"),
-        user: &own("userns_mode"),
+        user: &Some(keys.text("userns_mode")).filter(|mode| !mode.contains(':')).unwrap_or_default(),
         ..Modes::default()
     };
     modes.parse().map_err(|invalid| super::service::report(keys, invalid)).unwrap_or_default()

@@ -27,6 +27,8 @@ pub(super) struct Volume {
     pub(super) mount: Mount,
     /// Of a bind: its source was written as a relative path.
     is_relative: bool,
+    /// See [`ProjectMount::is_in_home`].
+    is_in_home: bool,
     /// Of a bind that shows files of the project: their path on this machine.
     project_path: Option<PathBuf>,
     /// Of a bind: Compose would create a missing source.
@@ -85,6 +87,21 @@ pub(super) fn mounts(service: &Keys<'_>, volumes: Vec<Volume>, isolation: &mut I
     mounts
 }
 
+/// The paths of a node that Compose would create. Of the host's system, only folders for sockets are.
+pub(super) fn creatable_paths(volumes: &[Volume]) -> Vec<String> {
+    let is_for_sockets = |path: &Path| {
+        (path.starts_with("/run") || path.starts_with("/var/run")) && path.extension().is_none()
+    };
+    let of_nodes = volumes
+        .iter()
+        .filter(|volume| volume.may_create && (volume.project_path.is_none() || volume.is_in_home));
+    let mounts = of_nodes.map(|volume| &volume.mount);
+    mounts
+        .filter(|mount| mount.storage() != Storage::None || is_for_sockets(mount.source.as_ref()))
+        .map(|mount| mount.source.clone())
+        .collect()
+}
+
 /// Whether a bind shows a device or a directory of devices. Only its paths can tell, since it is on a node.
 fn is_device(mount: &Mount, privileged: bool) -> bool {
     let Some(path) = mount.source.strip_prefix("/dev/").filter(|_| mount.kind == Kind::Bind) else {
@@ -107,6 +124,7 @@ pub(super) fn of_project(name: &str, volumes: &[Volume], stack: &Stack<'_>) -> V
             source: volume.project_path.clone()?,
             read_only: volume.mount.read_only,
             is_relative: volume.is_relative,
+            is_in_home: volume.is_in_home,
             may_create: volume.may_create,
             position: volume.position.clone(),
         })
@@ -151,15 +169,17 @@ fn item(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<Volume> {
         }
     }
     let is_relative = keys.has(RELATIVE);
-    let project_path = project_path(&mount, is_relative, &stack.project.directory);
+    let directory = &stack.project.directory;
+    let is_in_home = keys.has(crate::load::IN_HOME) && project_path(&mount, is_relative, directory).is_none();
+    let project_path = project_path(&mount, is_relative || is_in_home, directory);
     // The deploy replaces this source. Until then it has to pass as a path of Linux.
     if project_path.is_some() && !mount.source.starts_with('/') {
         mount.source.insert(0, '/');
     }
-    Some(Volume { mount, project_path, is_relative, may_create, position: keys.position() })
+    Some(Volume { mount, project_path, is_relative, is_in_home, may_create, position: keys.position() })
 }
 
-/// Returns whether Compose would create a missing source. A node does so only if the file asks for it.
+/// Returns whether Compose would create a missing source. A node does so once, unless the file asks for it.
 fn bind(keys: &Keys<'_>, mount: &mut Mount) -> bool {
     let Some(bind) = keys.maybe_object("bind") else {
         return false;

@@ -90,16 +90,18 @@ pub(super) fn mode(service: &Keys<'_>, stack: &Stack<'_>) -> NetworkMode {
             format!("the network {name} cannot be combined with others; keep one of them"),
         );
     }
-    let instead = match exclusive.unwrap_or_else(|| service.text("network_mode")).as_str() {
-        "" | "bridge" | "default" => return NetworkMode::Bridge,
+    if let Some(owner) = stack.joined(service, "network_mode") {
+        return NetworkMode::Container(owner);
+    }
+    match exclusive.unwrap_or_else(|| service.text("network_mode")).as_str() {
+        "" | "bridge" | "default" => {}
         "host" => return NetworkMode::Host,
         "none" => return NetworkMode::None,
-        mode if mode.contains(':') => {
-            "tasks cannot join another container, which may be on another node; put both services on one network, and use the other's name in place of localhost"
-        }
-        _ => "expected host, none or bridge; name other networks under networks",
-    };
-    service.error("network_mode", instead);
+        _ => service.error(
+            "network_mode",
+            "expected host, none, bridge or service:NAME; name other networks under networks",
+        ),
+    }
     NetworkMode::Bridge
 }
 
@@ -116,7 +118,14 @@ pub(super) fn endpoints(name: &str, service: &Keys<'_>, stack: &Stack<'_>) -> Ve
     let mut names = vec![name.to_owned(), service.text("container_name"), service.text("hostname")];
     names.retain(|name| !name.is_empty() && !name.contains("{{"));
     let endpoint = |(network, keys): (&str, Keys<'_>)| {
-        fixed_addresses(&keys, stack);
+        let address = |key| match keys.text(key) {
+            text if text.parse::<IpAddr>().is_ok() => Some(text),
+            _ => {
+                keys.ignore(key, "it is not an IP address");
+                None
+            }
+        };
+        let addresses = ["ipv4_address", "ipv6_address"].into_iter().filter_map(address).collect();
         for key in ["link_local_ips", "mac_address"] {
             keys.refuse(
                 key,
@@ -130,38 +139,10 @@ pub(super) fn endpoints(name: &str, service: &Keys<'_>, stack: &Stack<'_>) -> Ve
         let mut aliases = [names.clone(), keys.texts("aliases"), link_names(name, network, stack)].concat();
         let mut seen = BTreeSet::new();
         aliases.retain(|alias| seen.insert(alias.clone()));
-        ServiceNetwork { network: stack.name_of("networks", network), aliases }
+        ServiceNetwork { network: stack.name_of("networks", network), aliases, addresses }
     };
     let endpoints = service.named("networks").into_iter().map(endpoint);
     endpoints.filter(|endpoint| !NODE_NETWORKS.contains(&endpoint.network.as_str())).collect()
-}
-
-/// A fixed address is an error if the files use it anywhere else. Otherwise the service's name does what it was for.
-fn fixed_addresses(keys: &Keys<'_>, stack: &Stack<'_>) {
-    for key in ["ipv4_address", "ipv6_address"] {
-        let address = keys.text(key);
-        if !address.is_empty() && stack.used_addresses.contains(&address) {
-            keys.error(key, format!("tasks get their addresses from the cluster; remove it, and use the service's name in place of {address}"));
-        } else {
-            keys.ignore(
-                key,
-                "tasks get their addresses from the cluster; use the service's name, whose address is stable",
-            );
-        }
-    }
-}
-
-/// Adds the IP addresses that are mentioned below `node`, other than where they are assigned.
-pub(super) fn used_addresses(node: &Node, found: &mut BTreeSet<String>) {
-    let words = node
-        .text()
-        .unwrap_or_default()
-        .split(|letter: char| !letter.is_ascii_hexdigit() && !".:".contains(letter));
-    let words = words.flat_map(|word| word.split(':').chain([word]));
-    found.extend(words.filter(|word| word.parse::<IpAddr>().is_ok()).map(str::to_owned));
-    let entries =
-        node.entries().iter().filter(|(key, _)| !["ipv4_address", "ipv6_address"].contains(&key.as_str()));
-    entries.map(|(_, inner)| inner).chain(node.items()).for_each(|inner| used_addresses(inner, found));
 }
 
 /// The names under which services on `network` link to `name`.

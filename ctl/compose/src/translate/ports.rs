@@ -8,12 +8,12 @@ use proto::v1::{Protocol, PublishedPort};
 use super::keys::Keys;
 use crate::short::port::range;
 
-/// Ports in a row become one range again. `has_ipv6`: the service's first network has.
+/// Ports in a row become one range again; one without a number has 0. `has_ipv6`: the service's first network has.
 pub(super) fn ports(service: &Keys<'_>, has_ipv6: bool) -> Vec<PublishedPort> {
     let mut ports: Vec<PublishedPort> = Vec::new();
     for port in service.objects("ports").iter().filter_map(|keys| port(keys, has_ipv6)) {
         let offset = |earlier: &PublishedPort| {
-            let offset = port.published.checked_sub(earlier.published)?;
+            let offset = port.published.checked_sub(earlier.published).filter(|_| earlier.published != 0)?;
             let is_alike = (earlier.protocol, earlier.mode, &earlier.address, earlier.target + offset)
                 == (port.protocol, port.mode, &port.address, port.target);
             is_alike.then_some(offset)
@@ -47,11 +47,7 @@ fn port(keys: &Keys<'_>, has_ipv6: bool) -> Option<PublishedPort> {
     });
     let published =
         keys.parsed("published", |text| range(text).ok_or_else(|| format!("{text:?} is not a port")));
-    let Some(published) = published.filter(|ports| *ports.start() != 0) else {
-        let why = "a cluster does not choose a free port; write PUBLISHED:TARGET (other services reach the port without that)";
-        keys.warning("", format!("not published, because {why}"));
-        return None;
-    };
+    let published = published.unwrap_or(0..=0);
     match address.filter(|address| address.is_ipv6() && !address.is_unspecified()) {
         Some(address) if address.is_loopback() && protocol.is_some_and(|it| it != Protocol::Tcp) => {
             keys.warning("", "gets no traffic, because only TCP is served on ::1; use 127.0.0.1");

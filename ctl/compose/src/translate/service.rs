@@ -5,7 +5,9 @@ use std::time::Duration;
 use container_spec::Invalid;
 use container_spec::health::Healthcheck;
 use container_spec::isolation::NetworkMode;
+use container_spec::task::Hook;
 use container_spec::task::TaskOptions;
+use proto::v1::ComposeService;
 use proto::v1::stack_dependency::Condition;
 use proto::v1::{ContainerSpec, Logging, ServiceSpec, StackDependency, StackService};
 
@@ -13,16 +15,11 @@ use super::keys::{Keys, MILLISECONDS, SECONDS, unless_empty};
 use super::mounts::Volume;
 use super::{Stack, deploy, extensions, files, isolation, mounts, networks, ports, resources};
 
-const REFUSED: [(&str, &str); 8] = [
+const REFUSED: [(&str, &str); 6] = [
     (
         "pre_start",
-        "a cluster runs no hooks; make it a service, and wait for it with service_completed_successfully",
+        "a cluster runs no hooks before a start; make it a service, and wait for it with service_completed_successfully",
     ),
-    (
-        "post_start",
-        "a cluster runs no hooks; run the command from the entrypoint, or as a job that depends on this service",
-    ),
-    ("pre_stop", "a cluster runs no hooks; handle the stop signal in the container"),
     (
         "provider",
         "a cluster runs no provider plugins; create the resource yourself, and pass its address in environment",
@@ -71,6 +68,12 @@ pub(super) fn service(name: &str, keys: &Keys<'_>, volumes: Vec<Volume>, stack: 
         // Docker discards them too.
         _ => keys.skip(&["ports"]),
     }
+    let unnumbered_ports = spec.ports.extract_if(.., |port| port.published == 0).collect();
+    let compose = ComposeService {
+        name: name.to_owned(),
+        container_name: keys.text("container_name"),
+        creatable_paths: mounts::creatable_paths(&volumes),
+    };
     let keep_replicas = deploy::fill(keys, &deploy, is_awaited(name, stack), &mut spec, &mut container);
     let options = TaskOptions {
         health: health(&keys.object("healthcheck")),
@@ -85,6 +88,8 @@ pub(super) fn service(name: &str, keys: &Keys<'_>, volumes: Vec<Volume>, stack: 
         terminal: keys.flag("tty"),
         stdin: keys.flag("stdin_open"),
         allow_overlap: keys.extension_flag(extensions::ALLOW_OVERLAP),
+        post_start: hooks(keys, "post_start"),
+        pre_stop: hooks(keys, "pre_stop"),
     };
     // The controller checks this too, but only here is the line known.
     if let Err(invalid) = options.validate(&container.limits.unwrap_or_default().into()) {
@@ -98,12 +103,37 @@ pub(super) fn service(name: &str, keys: &Keys<'_>, volumes: Vec<Volume>, stack: 
         keep_replicas,
         no_resolve_image: keys.text("pull_policy") == "never",
         auth: None,
+        compose: Some(compose),
+        unnumbered_ports,
     }
+}
+
+fn hooks(service: &Keys<'_>, key: &str) -> Vec<Hook> {
+    let hook = |keys: &Keys<'_>| Hook {
+        command: keys.texts("command"),
+        env: keys
+            .pairs::<Vec<_>>("environment")
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect(),
+        user: keys.text("user"),
+        working_dir: keys.text("working_dir"),
+        privileged: keys.flag("privileged"),
+    };
+    service.objects(key).iter().map(hook).collect()
 }
 
 fn container(name: &str, keys: &Keys<'_>, stack: &Stack<'_>) -> ContainerSpec {
     let image = unless_empty(keys.text("image"));
     let variables: Vec<_> = keys.pairs("environment");
+    let trusts_docker = |(name, value): &(String, String)| {
+        name.to_uppercase().contains("PROX")
+            && value.contains("172.16.0.0/12")
+            && !value.contains("10.0.0.0/8")
+    };
+    if variables.iter().any(trusts_docker) {
+        keys.warning("environment", "172.16.0.0/12 is where Docker's containers are; tasks are in 10.0.0.0/8 unless their network names a subnet");
+    }
     ContainerSpec {
         image: image.unwrap_or_else(|| format!("{}-{}", stack.project.name, name.to_lowercase())),
         // One empty word removes the image's entrypoint.

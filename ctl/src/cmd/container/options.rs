@@ -173,8 +173,17 @@ impl Options {
         if self.restart.restart_unhealthy {
             options.health.get_or_insert_default().restart_unhealthy = true;
         }
-        let v1::TaskOptions { health, mounts, isolation, read_only, terminal, stdin, allow_overlap: _ } =
-            options.into();
+        let v1::TaskOptions {
+            health,
+            mounts,
+            isolation,
+            read_only,
+            terminal,
+            stdin,
+            allow_overlap: _,
+            post_start: _,
+            pre_stop: _,
+        } = options.into();
         Ok(CreateContainerRequest {
             name: self.name,
             spec: Some(container),

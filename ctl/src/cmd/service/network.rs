@@ -13,7 +13,7 @@ use crate::error::{CommandError, Kind};
 /// With the notation that is expected.
 pub(super) fn read(text: &str) -> Result<ServiceNetwork, String> {
     if !text.contains('=') {
-        return Ok(ServiceNetwork { network: text.to_owned(), aliases: Vec::new() });
+        return Ok(ServiceNetwork { addresses: Vec::new(), network: text.to_owned(), aliases: Vec::new() });
     }
     let mut network = ServiceNetwork::default();
     for field in text.split(',') {
@@ -57,7 +57,11 @@ pub(super) fn change(
         Ok(())
     })?;
     if is_on_ingress && added.iter().any(|on| mode(&on.network).is_none()) {
-        spec.networks.push(ServiceNetwork { network: "ingress".to_owned(), aliases: Vec::new() });
+        spec.networks.push(ServiceNetwork {
+            addresses: Vec::new(),
+            network: "ingress".to_owned(),
+            aliases: Vec::new(),
+        });
     }
     spec.networks.retain(|on| !removed.contains(&on.network));
     join(spec, added)

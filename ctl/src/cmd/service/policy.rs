@@ -154,6 +154,9 @@ pub(super) struct Tasks {
     /// Time zone of --schedule, such as Europe/Berlin (default UTC)
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
+    /// Time after which a run of a scheduled job is stopped; 0 for no limit
+    #[arg(long, value_name = "TIME", value_parser = spec::seconds)]
+    run_timeout: Option<u32>,
 }
 
 impl Tasks {
@@ -188,7 +191,9 @@ impl Tasks {
         }
         if self.schedule.as_deref() == Some("") {
             spec.schedule = None;
+            spec.run_timeout_seconds = None;
         }
+        spec.run_timeout_seconds = self.run_timeout.or(spec.run_timeout_seconds);
     }
 }
 

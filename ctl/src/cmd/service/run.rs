@@ -115,7 +115,7 @@ enum Outcome {
 /// # Errors
 /// When it cannot be run, or does not run to its end.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    run_job(global, &args).await.map(ExitCode::from)
+    Box::pin(run_job(global, &args)).await.map(ExitCode::from)
 }
 
 async fn run_job(global: &Global, args: &Args) -> Result<u8, CommandError> {

@@ -267,7 +267,11 @@ mod tests {
 
     #[test]
     fn networks_are_added_and_removed_by_name() {
-        let on = |network: &str| ServiceNetwork { network: network.into(), aliases: Vec::new() };
+        let on = |network: &str| ServiceNetwork {
+            addresses: Vec::new(),
+            network: network.into(),
+            aliases: Vec::new(),
+        };
         let before = ServiceSpec { networks: vec![on("a"), on("b")], ..Default::default() };
         let line = ["--network-rm", "a", "--network-add", "name=b,alias=x", "--network-add", "c"];
         let after = changed(&[&line[..], &["--endpoint-mode", "dnsrr"]].concat(), before);

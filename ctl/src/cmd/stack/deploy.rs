@@ -65,7 +65,7 @@ pub struct Args {
     /// Do not show the progress of builds, uploads and the rollout
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// After deploying, keep running and apply the file's develop.watch rules when sources change
+    /// After deploying, keep mounted folders in step, and apply the file's develop.watch rules
     #[arg(long, short = 'w', conflicts_with_all = ["detach", "no_build"])]
     watch: bool,
     /// Accepted for Docker's sake: services that are no longer in the file are always removed

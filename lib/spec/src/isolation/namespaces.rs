@@ -181,21 +181,11 @@ pub(super) fn validate(isolation: &Isolation, context: &Context<'_>) -> Result<(
             "a privileged container needs the host's user namespace; leave out --userns or --privileged",
         ),
         (
-            matches!(modes.network, NetworkMode::Container(_)) && context.is_task,
-            "network",
-            "a service's task cannot join the network namespace of another container",
-        ),
-        (
             !bridged && (context.has_ports || isolation.publish_all),
             "publish",
             "ports cannot be published with --network host, none or container:NAME",
         ),
         (modes.pid_host && modes.pid_of.is_some(), "pid", "use host or container:NAME, not both"),
-        (
-            joins && context.is_task,
-            "pid",
-            "a service's task cannot join the PID or IPC namespace of another container",
-        ),
         (
             modes.users_of.is_some() && (!modes.own_users(privileged) || joins),
             "userns",

@@ -65,6 +65,18 @@ impl Mount {
         }
     }
 
+    /// Whether it shows the host's Docker socket.
+    #[must_use]
+    pub fn is_docker_socket(&self) -> bool {
+        self.kind == Kind::Bind && self.source.ends_with("/docker.sock")
+    }
+
+    /// Whether it is a named volume in memory, which only the containers of one host can share.
+    #[must_use]
+    pub fn is_memory_volume(&self) -> bool {
+        self.kind == Kind::Volume && !self.source.is_empty() && self.storage() == Storage::None
+    }
+
     /// Whether a container can change data through it that outlives the container.
     pub fn writes_data(&self) -> bool {
         !self.read_only && self.storage() != Storage::None
@@ -76,6 +88,21 @@ fn is_system_path(path: &str) -> bool {
     SYSTEM_PATHS.iter().any(|system| path == *system)
         || SYSTEM_TREES.iter().any(|tree| path.starts_with(tree))
         || path.extension().is_some_and(|extension| extension == "sock")
+}
+
+/// A missing path with one of these extensions was meant to be a file.
+const FILE_EXTENSIONS: &str = "cfg cnf conf config crt css csv db env hcl html ini jar js json key log lua pem php \
+    properties pub py rb sh sock sql sqlite sqlite3 template toml txt xml yaml yml";
+
+/// Whether the name alone says that it is no folder: `app.conf`, `.env`, `Caddyfile`.
+#[must_use]
+pub fn looks_like_file(path: &std::path::Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    match name.rsplit_once('.') {
+        Some(("", hidden)) => hidden == "env",
+        Some((_, extension)) => FILE_EXTENSIONS.split(' ').any(|known| known == extension),
+        None => name.ends_with("file") && name.starts_with(char::is_uppercase),
+    }
 }
 
 #[cfg(test)]

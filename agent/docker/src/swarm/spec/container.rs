@@ -35,8 +35,18 @@ pub(super) fn show(
     digest: &str,
     names: &Names,
 ) -> model::Container {
-    let TaskOptions { health, mounts, isolation, stop_grace, read_only, terminal, stdin, allow_overlap } =
-        options;
+    let TaskOptions {
+        health,
+        mounts,
+        isolation,
+        stop_grace,
+        read_only,
+        terminal,
+        stdin,
+        allow_overlap,
+        post_start: _,
+        pre_stop: _,
+    } = options;
     let isolation = isolation.clone();
     let seconds = Some(u64::from(container.stop_grace_seconds)).filter(|seconds| *seconds > 0);
     let ulimit = |Ulimit { name, soft, hard }| model::Ulimit { name, soft: Some(soft), hard: Some(hard) };

@@ -20,6 +20,7 @@ pub(in crate::swarm) fn add_label(shown: &mut model::Service, spec: &v1::Service
 
 /// The options, and those other parts that Swarm lacks. Messages are taken apart without `..`, so that a new field does
 /// not compile until it is either here or in Swarm's JSON.
+#[expect(clippy::too_many_lines, reason = "it names every field")]
 fn describe(spec: &v1::ServiceSpec) -> Value {
     let v1::ServiceSpec {
         name: _,
@@ -28,7 +29,7 @@ fn describe(spec: &v1::ServiceSpec) -> Value {
         container,
         ports,
         update,
-        networks: _,
+        networks,
         endpoint_mode: _,
         mode: _,
         max_concurrent: _,
@@ -42,6 +43,7 @@ fn describe(spec: &v1::ServiceSpec) -> Value {
         autoscale,
         canary,
         follow,
+        run_timeout_seconds,
         docker_spec: _,
     } = spec;
     let v1::ContainerSpec {
@@ -85,6 +87,8 @@ fn describe(spec: &v1::ServiceSpec) -> Value {
     described["autoscale"] = json!(autoscale);
     described["update_canary"] = json!(canary);
     described["follow"] = json!(follow);
+    described["run_timeout_seconds"] = json!(run_timeout_seconds);
+    described["addresses"] = networks.iter().flat_map(|network| network.addresses.clone()).collect();
     described["may_complete"] = may_complete.into();
     described["binpack"] = (strategy == i32::from(v1::placement::Strategy::Binpack)).into();
     described["update_deadline_seconds"] = update.unwrap_or_default().progress_seconds.into();

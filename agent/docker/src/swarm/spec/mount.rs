@@ -164,6 +164,7 @@ fn read_files(
             is_plain(old) && old.kind() == kind && old.source == *source && *target == file.name
         });
         files.push(v1::ServiceFile {
+            image: String::new(),
             kind: kind.into(),
             source: source.clone(),
             version: old.map_or(0, |old| old.version),

@@ -189,7 +189,13 @@ pub(super) fn apply(
     let mut options = options_of(&spec).map_err(|error| invalid(&error))?;
     // Before API 1.25, networks were outside the task template.
     let attachments = if template.networks.is_empty() { &asked.networks } else { &template.networks };
-    spec.networks = read_networks(attachments, &mut options.isolation.namespaces.network, names)?;
+    let networks = read_networks(attachments, &mut options.isolation.namespaces.network, names)?;
+    // Swarm cannot express fixed addresses.
+    for old in std::mem::replace(&mut spec.networks, networks) {
+        if let Some(same) = spec.networks.iter_mut().find(|new| new.network == old.network) {
+            same.addresses = old.addresses;
+        }
+    }
     let container = spec.container.get_or_insert_default();
     container::read(&template.container_spec, container, &mut options)?;
     policy::read_resources(template.resources.clone().unwrap_or_default(), container);
@@ -232,6 +238,7 @@ fn read_networks(
     let network = |on: &model::Attachment| v1::ServiceNetwork {
         network: names.network(&on.target).map_or(&on.target, |network| &network.spec.name).clone(),
         aliases: on.aliases.clone(),
+        addresses: Vec::new(),
     };
     Ok(attachments.iter().map(network).collect())
 }

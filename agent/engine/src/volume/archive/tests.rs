@@ -24,11 +24,18 @@ impl Volume {
     fn try_fill(&self, archive: &[u8]) -> io::Result<()> {
         let staging = self.0.path().join("unpacking");
         directory::delete(&staging).unwrap();
-        self.job().run(archive, vec!["modules/cache".into()], &staging)
+        self.job().run(&Archive::Bytes(archive.into()), vec!["modules/cache".into()], &staging)
     }
 
     fn fill(&self, files: &[(&str, &str)]) {
         self.try_fill(&archive(files)).unwrap();
+    }
+
+    fn compare(&self, files: &[(&str, &str)]) -> merge::Comparison {
+        let digest = |content: &str| u64::from_be_bytes(Sha256::digest(content)[..8].try_into().unwrap());
+        self.job()
+            .compare(&files.iter().map(|(path, content)| ((*path).to_owned(), digest(content))).collect())
+            .unwrap()
     }
 
     /// `path=content` of each file.
@@ -85,26 +92,64 @@ fn an_unchanged_volume_follows_its_archive_and_keeps_its_directories() {
 }
 
 #[test]
-fn any_change_keeps_the_volume_as_it_is_for_good() {
-    let changes: [fn(&Volume); 5] = [
-        |volume| fs::write(volume.at("conf/same"), "t").unwrap(),
-        |volume| fs::write(volume.at("row"), "").unwrap(),
-        |volume| fs::remove_file(volume.at("kind")).unwrap(),
-        |volume| fs::create_dir(volume.at("empty")).unwrap(),
-        |volume| fs::set_permissions(volume.at("conf"), PermissionsExt::from_mode(0o700)).unwrap(),
-    ];
-    for change in changes {
-        let volume = Volume::new();
-        volume.fill(FIRST);
-        change(&volume);
-        let changed = volume.content();
-        volume.fill(SECOND);
-        assert_eq!(volume.content(), changed);
-        fs::remove_dir_all(volume.at("")).unwrap();
-        fs::create_dir(volume.at("")).unwrap();
-        volume.fill(FIRST);
-        assert_eq!(volume.content(), "");
+fn a_changed_volume_gets_what_only_the_project_has_changed_and_loses_nothing() {
+    let volume = Volume::new();
+    volume.fill(&[("conf", "1"), ("both", "1"), ("inbox/first", "1"), ("own", "1"), ("seed", "1")]);
+    for name in ["both", "own", "log"] {
+        fs::write(volume.at(name), "w").unwrap();
     }
+    fs::remove_dir_all(volume.at("inbox")).unwrap();
+    std::os::unix::fs::chown(volume.at("conf"), Some(911), None).unwrap();
+    fs::set_permissions(volume.at("conf"), PermissionsExt::from_mode(0o600)).unwrap();
+
+    let next = [("conf", "2"), ("both", "2"), ("inbox/first", "1"), ("inbox/second", "2"), ("own", "1")];
+    let expected =
+        merge::Comparison { conflicts: vec!["both".into()], left: vec!["seed".into()], ..Default::default() };
+    assert_eq!(volume.compare(&next), expected);
+    volume.fill(&next);
+    assert_eq!(volume.content(), "both=w conf=2 inbox/second=2 log=w own=w seed=1");
+    let conf = fs::metadata(volume.at("conf")).unwrap();
+    assert_eq!((conf.uid(), conf.mode() & 0o777), (911, 0o600));
+    assert_eq!(volume.compare(&next), expected, "a conflict lasts until it is resolved");
+}
+
+#[test]
+fn a_database_that_both_sides_have_changed_gets_no_file() {
+    let volume = Volume::new();
+    volume.fill(&[("control", "\x001"), ("table", "1")]);
+    fs::write(volume.at("control"), "\0w").unwrap();
+    let next = [("control", "\x002"), ("table", "2"), ("wal", "2")];
+    assert!(volume.compare(&next).is_database);
+    volume.fill(&next);
+    assert_eq!(volume.content(), "control=\0w table=1");
+}
+
+#[test]
+fn after_a_move_the_deployed_archive_is_taken_for_what_was_sent() {
+    let volume = Volume::new();
+    fs::write(volume.at("conf"), "1").unwrap();
+    let deployed = [("conf", "1"), ("consumed", "1")];
+    assert_eq!(volume.compare(&deployed).unknown, ["consumed"]);
+    volume.fill(&deployed);
+    volume.fill(&[("conf", "2"), ("consumed", "1")]);
+    assert_eq!(volume.content(), "conf=2");
+}
+
+#[test]
+fn a_watch_updates_its_subpath_unless_there_is_a_conflict() {
+    let volume = Volume::new();
+    volume.fill(FIRST);
+    let update = |content: &str, deleted: &[String]| {
+        let staging = volume.0.path().join("unpacking");
+        directory::delete(&staging).unwrap();
+        volume.job().update("conf".as_ref(), &Archive::Bytes(archive(&[("a", content)])), deleted, &staging)
+    };
+    update("2", &["same".into(), "../kind".into()]).unwrap();
+    assert_eq!(volume.content(), "conf/a=2 gone/x=1 kind=file");
+    assert_eq!(volume.compare(&[("conf/a", "3")]), merge::Comparison::default());
+    fs::write(volume.at("conf/a"), "w").unwrap();
+    assert!(update("3", &[]).unwrap_err().to_string().contains("conf/a"));
+    assert_eq!(volume.content(), "conf/a=w gone/x=1 kind=file");
 }
 
 #[test]
@@ -113,7 +158,10 @@ fn existing_data_is_never_filled_over() {
     fs::write(volume.at("row"), "1").unwrap();
     volume.fill(FIRST);
     assert_eq!(volume.content(), "row=1");
-    volume.job().add_missing(&archive(FIRST), "gone/x".as_ref(), &volume.0.path().join("unpacking")).unwrap();
+    volume
+        .job()
+        .add_missing(&Archive::Bytes(archive(FIRST)), "gone/x".as_ref(), &volume.0.path().join("unpacking"))
+        .unwrap();
     assert_eq!(volume.content(), "gone/x=1 row=1");
 }
 

@@ -33,7 +33,7 @@ pub(super) struct Entry {
     /// 0 for a directory.
     pub(super) size: u64,
     /// Of a file's content or a link's target, once it was read.
-    digest: String,
+    pub(super) digest: String,
 }
 
 impl Entry {
@@ -47,6 +47,62 @@ impl Entry {
             size: if is_directory { 0 } else { stat.st_size.unsigned_abs() },
             digest: String::new(),
         }
+    }
+
+    /// Stands for whatever has this path.
+    pub(super) fn named(path: &Path) -> Self {
+        Self { path: path.as_os_str().as_bytes().to_vec(), ..Self::default() }
+    }
+
+    /// What lies at `path` below `root` now. A path that leads through a file or link has something that equals no entry.
+    pub(super) fn find(root: &File, path: &Path) -> io::Result<Option<Self>> {
+        let file = match open(root, path, OFlags::PATH) {
+            Err(Errno::NOENT) => return Ok(None),
+            Err(errno) if CHANGED.contains(&errno) => return Ok(Some(Self::named(path))),
+            file => file?,
+        };
+        let found = Self::new(path, &rustix::fs::fstat(&file)?);
+        Ok(Some(Self { digest: digest(&file, found.size.min(super::MAX_BYTES))?, ..found }))
+    }
+
+    pub(super) fn is_file(&self) -> bool {
+        FileType::from_raw_mode(self.mode) == FileType::RegularFile
+    }
+
+    /// Whether it is a file below `root` with a zero byte near its start, as git decides that.
+    pub(super) fn is_binary(&self, root: &File) -> bool {
+        let mut start = Vec::new();
+        let file =
+            self.is_file().then(|| open(root, self.path(), OFlags::RDONLY | OFlags::NONBLOCK).ok()).flatten();
+        file.is_some_and(|file| File::from(file).take(8000).read_to_end(&mut start).is_ok())
+            && start.contains(&0)
+    }
+
+    /// Whether both have the same content and permissions.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        self.digest == other.digest && self.mode == other.mode
+    }
+
+    /// Gives the file in `unpacked` the owner of the one that it replaces, and its permissions unless `sent` had those too: many
+    /// images take over their folders at each start.
+    pub(super) fn inherit(&self, unpacked: &File, replaced: &Self, sent: Option<&Self>) -> io::Result<()> {
+        if self.is_file() && replaced.is_file() {
+            let file = open(unpacked, self.path(), OFlags::RDONLY)?;
+            let mode =
+                if sent.is_some_and(|sent| sent.mode == replaced.mode) { self.mode } else { replaced.mode };
+            rustix::fs::fchown(&file, Some(Uid::from_raw(replaced.uid)), Some(Gid::from_raw(replaced.gid)))?;
+            rustix::fs::fchmod(&file, Mode::from_raw_mode(mode & 0o777))?;
+        }
+        Ok(())
+    }
+
+    /// Creates this directory in the volume, empty, unless something has its path.
+    pub(super) fn create(&self, unpacked: &File, data: &File) -> io::Result<()> {
+        unless_changed(|| {
+            let (parent, name) = self.place(data)?;
+            rustix::fs::mkdirat(parent, name, Mode::RWXU)?;
+            self.move_in(unpacked, data, None)
+        })
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -35,6 +35,11 @@ impl Deployed {
         Self { mounts: services.into_iter().flat_map(mounts).collect(), recorded }
     }
 
+    /// Whether the stack has had data at this path of a node.
+    pub(super) fn has_path(&self, path: &Path) -> bool {
+        path.to_str().is_some_and(|path| self.recorded.contains(path))
+    }
+
     /// What a service has at `target` now.
     pub(super) fn mount(&self, service: &str, target: &str) -> Option<&Mount> {
         self.mounts

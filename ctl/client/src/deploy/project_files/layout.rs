@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use compose::{Project, ProjectMount, STACK_LABEL, Translated, short_list};
 use container_spec::task::MAX_ARCHIVE_BYTES;
 use container_spec::windows::slashed;
+use proto::v1::ProjectFolder;
 use proto::v1::{FileKind, FileValue, Mount, MountKind, ServiceFile, ServiceSpec, StackFile};
 
 use super::Local;
@@ -14,6 +16,13 @@ use super::kept::Deployed;
 use super::place::{self, Data, PATH_LABEL, Place};
 use super::snapshot::Snapshot;
 use crate::error::{CommandError, Kind};
+use crate::ship::Source;
+
+/// Of the room in the log, this is kept for the references that stand for larger archives.
+const REFERENCE_BYTES: usize = 128 << 10;
+
+/// For the lists of files that nodes check for conflicts.
+const MAX_LISTING_BYTES: usize = 3 << 20;
 
 /// What is left for the caller to do.
 #[derive(Debug, Default)]
@@ -21,6 +30,8 @@ pub(super) struct Outcome {
     /// Folders that are bound on this machine and do not exist yet.
     pub(super) missing_folders: Vec<PathBuf>,
     pub(super) warnings: Vec<String>,
+    /// The archives that the log has no room for, by their names.
+    pub(super) images: BTreeMap<String, Source>,
 }
 
 struct Layout<'a> {
@@ -33,6 +44,8 @@ struct Layout<'a> {
     read_only: BTreeMap<&'a Path, Place>,
     /// By the name of their volume; for an anonymous one, by the name of its path.
     archives: BTreeMap<String, Vec<u8>>,
+    /// What is sent to the volumes that exist already.
+    folders: Vec<ProjectFolder>,
     /// Writable paths that bring files, and so may be configuration that lacks `:ro`.
     with_files: Vec<String>,
     outcome: Outcome,
@@ -58,6 +71,7 @@ pub(super) fn apply(
         read_only: BTreeMap::new(),
         archives: BTreeMap::new(),
         with_files: Vec::new(),
+        folders: Vec::new(),
         outcome: Outcome::default(),
     };
     for mount in mounts.iter().filter(|mount| !mount.read_only) {
@@ -75,6 +89,7 @@ pub(super) fn apply(
     for spec in stack.spec.services.iter_mut().filter_map(|service| service.spec.as_mut()) {
         layout.rewrite(spec);
     }
+    stack.spec.folders = layout.folders;
     stack.spec.files.extend(layout.archives.into_iter().map(|(name, data)| StackFile {
         kind: FileKind::Secret.into(),
         name: secret_name(&name),
@@ -128,7 +143,7 @@ impl<'a> Layout<'a> {
             }
             let name = self.name(path);
             let volume = Place::volume(name.clone(), path);
-            match self.pack(&name, &[(path, &volume)]) {
+            match self.pack(&name, &[(path, &volume)], mount.is_relative) {
                 Ok(has_files) => {
                     self.with_files
                         .extend(has_files.then(|| place::relative(self.project.directory(), path)));
@@ -153,7 +168,7 @@ impl<'a> Layout<'a> {
             let volume = Place::volume(String::new(), path);
             let old =
                 deployed.mount(&mount.service, &mount.target).filter(|old| old.kind() == MountKind::Bind);
-            match (self.pack(&self.name(path), &[(path, &volume)]), old) {
+            match (self.pack(&self.name(path), &[(path, &volume)], mount.is_relative && old.is_none()), old) {
                 (Ok(_), _) if mount.is_relative || !place::is_missing(path) => place = volume,
                 (Err(_), Some(old)) if mount.is_relative => place = Place::Host(old.source.clone().into()),
                 (Err(error), None) if mount.is_relative => return Err(self.not_sent(mount, &error)),
@@ -199,7 +214,8 @@ impl<'a> Layout<'a> {
     }
 
     /// Makes the archive `name` of paths that lie in one volume, unless there is nothing. Returns whether it has files.
-    fn pack(&mut self, name: &str, parts: &[(&Path, &Place)]) -> io::Result<bool> {
+    /// A path that may as well be one of a node is not `may_be_large`, and is sent only if it fits into the log.
+    fn pack(&mut self, name: &str, parts: &[(&Path, &Place)], may_be_large: bool) -> io::Result<bool> {
         let mut snapshot = Snapshot::default();
         for (path, place) in parts {
             let Place::Volume { subpath, .. } = place else { continue };
@@ -226,19 +242,54 @@ impl<'a> Layout<'a> {
         if snapshot.is_empty() {
             return Ok(false);
         }
-        let room = MAX_ARCHIVE_BYTES - self.archives.values().map(Vec::len).sum::<usize>();
-        let too_large = || {
-            format!(
-                "the mounted files of a stack may have {} MiB together, compressed",
-                MAX_ARCHIVE_BYTES >> 20
-            )
-        };
-        let archive = snapshot.pack(room)?.ok_or_else(|| io::Error::other(too_large()))?;
+        let used = self.archives.values().map(Vec::len).sum::<usize>() + REFERENCE_BYTES;
+        let (mut layer, files) = snapshot.pack()?;
+        let mut archive = Vec::new();
+        if layer.size <= MAX_ARCHIVE_BYTES.saturating_sub(used) as u64 {
+            layer.file.read_to_end(&mut archive)?;
+        } else if may_be_large {
+            let image = Source::of_layer(&format!("{}-files", self.project.name()), layer);
+            archive.extend(image.reference.bytes());
+            self.outcome.images.insert(secret_name(name), image);
+        } else {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        self.list(name, files);
         self.archives.insert(name.to_owned(), archive);
         Ok(snapshot.has_files())
     }
 
-    /// A volume that no container has changed still follows the project.
+    /// Notes the files for a volume that exists already, whose node checks them for conflicts.
+    fn list(&mut self, volume: &str, files: BTreeMap<String, u64>) {
+        let Some(data) =
+            self.data.iter().find(|data| data.is_kept && data.place.volume_name() == Some(volume))
+        else {
+            return;
+        };
+        let folder = ProjectFolder {
+            volume: volume.to_owned(),
+            path: self.relative(&data.path),
+            files: files.into_iter().collect(),
+        };
+        if self
+            .folders
+            .iter()
+            .chain([&folder])
+            .flat_map(|folder| folder.files.keys())
+            .map(|path| path.len() + 16)
+            .sum::<usize>()
+            <= MAX_LISTING_BYTES
+        {
+            self.folders.push(folder);
+        } else {
+            self.warn_of(
+                vec![folder.path],
+                "too many files to check for conflicts; one that a service has changed stays as it is",
+            );
+        }
+    }
+
+    /// A volume follows the project in what containers have not changed.
     fn pack_kept_volumes(&mut self) {
         let kept: Vec<Data> = self.data.iter().filter(|data| data.is_kept).cloned().collect();
         let mut volumes = BTreeMap::<&str, Vec<(&Path, &Place)>>::new();
@@ -250,7 +301,7 @@ impl<'a> Layout<'a> {
         let mut not_sent = Vec::new();
         for (name, parts) in volumes {
             let paths: Vec<String> = parts.iter().map(|(path, _)| self.relative(path)).collect();
-            match self.pack(name, &parts) {
+            match self.pack(name, &parts, true) {
                 Ok(true) => self.with_files.extend(paths),
                 Ok(false) => {}
                 Err(_) => not_sent.extend(paths),
@@ -291,7 +342,7 @@ impl<'a> Layout<'a> {
         with_files.sort();
         self.warn_of(
             with_files,
-            "writable, so kept on one node with its tasks and not updated once they write there; add :ro where they only read",
+            "writable, so kept on one node with its tasks; add :ro where they only read",
         );
     }
 
@@ -307,6 +358,8 @@ impl<'a> Layout<'a> {
             let (mount, archive) = self.mount(old, path);
             container.files.extend(archive.map(|source| ServiceFile {
                 kind: FileKind::Secret.into(),
+                image:
+                    self.outcome.images.get(&source).map(|image| image.reference.clone()).unwrap_or_default(),
                 source,
                 target: mount.target.clone(),
                 is_archive: true,

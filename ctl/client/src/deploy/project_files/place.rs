@@ -4,12 +4,9 @@ use std::path::{Component, Path, PathBuf};
 
 use container_spec::windows::slashed;
 
-/// The label of a mount of a project's volume: the mounted path, relative to the project.
-pub(super) const PATH_LABEL: &str = "roadstead.project-path";
+pub(super) use container_spec::task::PROJECT_PATH_LABEL as PATH_LABEL;
 
-/// A missing path with one of these extensions was meant to be a file.
-const FILE_EXTENSIONS: &str = "cfg cnf conf config crt css csv db env hcl html ini jar js json key log lua pem php \
-    properties pub py rb sh sock sql sqlite sqlite3 template toml txt xml yaml yml";
+pub(super) use container_spec::mount::looks_like_file;
 
 /// Where the content of a path is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -129,14 +126,4 @@ pub(super) fn other_case(directory: &Path, path: &Path) -> Option<String> {
 
 pub(super) fn is_missing(path: &Path) -> bool {
     matches!(path.try_exists(), Ok(false))
-}
-
-/// Whether the name alone says that it is no folder: `app.conf`, `.env`, `Caddyfile`.
-pub(super) fn looks_like_file(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    match name.rsplit_once('.') {
-        Some(("", hidden)) => hidden == "env",
-        Some((_, extension)) => FILE_EXTENSIONS.split(' ').any(|known| known == extension),
-        None => name.ends_with("file") && name.starts_with(char::is_uppercase),
-    }
 }

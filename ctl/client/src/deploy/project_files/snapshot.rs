@@ -4,22 +4,26 @@
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
+use std::io::{BufWriter, Seek};
 use std::path::{Path, PathBuf};
 
+use container_spec::task::{MAX_FOLDER_BYTES, MAX_FOLDER_ENTRIES};
+use container_spec::windows::slashed;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tar::{Builder, EntryType, Header};
 
 use crate::platform;
+use crate::ship::{Hashed, Layer};
 
-const MAX_ENTRIES: usize = 20_000;
-const MAX_UNPACKED_BYTES: u64 = 256 << 20;
+/// More is compressed quickly instead of well.
+const MAX_WELL_COMPRESSED_BYTES: u64 = 256 << 20;
 /// Containers have no higher users and groups. Files of those belong to root there.
 const MAX_ID: u32 = 65_535;
 
 /// What an archive is to hold, by the names in it. The empty name is its root.
 #[derive(Debug, Default)]
-pub(super) struct Snapshot {
+pub(crate) struct Snapshot {
     /// `None` is a directory that this machine does not have.
     entries: BTreeMap<PathBuf, Option<(PathBuf, Metadata)>>,
     bytes: u64,
@@ -31,7 +35,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// When something cannot be read, or it is too much.
-    pub(super) fn add(&mut self, name: &Path, path: &Path, skip: &[&Path]) -> io::Result<()> {
+    pub(crate) fn add(&mut self, name: &Path, path: &Path, skip: &[&Path]) -> io::Result<()> {
         let metadata = match path.metadata() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             found => found.map_err(|error| named(path, &error))?,
@@ -52,33 +56,43 @@ impl Snapshot {
                 if is_plain && !skip.contains(&inner.as_path()) {
                     pending.push((name.join(entry.file_name()), inner, metadata));
                 }
-                if self.entries.len() + pending.len() > MAX_ENTRIES {
-                    return Err(io::Error::other(format!("it has more than {MAX_ENTRIES} files")));
+                if self.entries.len() + pending.len() > MAX_FOLDER_ENTRIES {
+                    return Err(io::Error::other(format!("it has more than {MAX_FOLDER_ENTRIES} files")));
                 }
             }
             self.bytes = self.bytes.saturating_add(if metadata.is_file() { metadata.len() } else { 0 });
-            if self.bytes > MAX_UNPACKED_BYTES {
-                return Err(io::Error::other(format!("it is larger than {} MiB", MAX_UNPACKED_BYTES >> 20)));
+            if self.bytes > MAX_FOLDER_BYTES {
+                return Err(io::Error::other(format!("it is larger than {} MiB", MAX_FOLDER_BYTES >> 20)));
             }
             self.entries.insert(name, Some((path, metadata)));
         }
         Ok(())
     }
 
+    /// Adds `root/name` and the directories above it, without what is below them. What is gone is left out.
+    pub(crate) fn add_entry(&mut self, root: &Path, name: &Path) {
+        for name in name.ancestors().filter(|name| !name.as_os_str().is_empty()) {
+            let path = root.join(name);
+            if let Ok(metadata) = path.symlink_metadata() {
+                self.entries.insert(name.to_owned(), Some((path, metadata)));
+            }
+        }
+    }
+
     /// Adds an empty directory, and those above it, unless they are there.
-    pub(super) fn add_directory(&mut self, name: &Path) {
+    pub(crate) fn add_directory(&mut self, name: &Path) {
         for name in name.ancestors() {
             self.entries.entry(name.to_owned()).or_default();
         }
     }
 
     /// Whether nothing was added.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Whether it holds a file other than a hidden one such as `.gitkeep`.
-    pub(super) fn has_files(&self) -> bool {
+    pub(crate) fn has_files(&self) -> bool {
         let is_hidden =
             |name: &Path| name.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
         self.entries.iter().any(|(name, found)| {
@@ -86,12 +100,16 @@ impl Snapshot {
         })
     }
 
-    /// The archive; `None` if it is larger than `max_bytes`.
+    /// The archive, and the first 8 bytes of the SHA-256 of each file.
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub(super) fn pack(&self, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
-        let mut builder = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    pub(crate) fn pack(&self) -> io::Result<(Layer, BTreeMap<String, u64>)> {
+        let level =
+            if self.bytes > MAX_WELL_COMPRESSED_BYTES { Compression::fast() } else { Compression::default() };
+        let compressed = Hashed::new(BufWriter::new(tempfile::tempfile()?));
+        let mut builder = Builder::new(Hashed::new(GzEncoder::new(compressed, level)));
+        let mut digests = BTreeMap::new();
         for (name, found) in &self.entries {
             let name = if name.as_os_str().is_empty() { Path::new("./") } else { name };
             let mut header = header(found.as_ref());
@@ -100,19 +118,29 @@ impl Snapshot {
                     header.set_entry_type(EntryType::Symlink);
                     path.read_link().and_then(|link| builder.append_link(&mut header, name, link))
                 }
-                Some((path, metadata)) if metadata.is_file() => contents(path, metadata).and_then(|data| {
+                Some((path, metadata)) if metadata.is_file() => File::open(path).and_then(|file| {
                     header.set_entry_type(EntryType::Regular);
                     header.set_size(metadata.len());
-                    builder.append_data(&mut header, name, data.as_slice())
+                    let mut content = Hashed::new(file.take(metadata.len() + 1));
+                    builder.append_data(&mut header, name, &mut content)?;
+                    let (rest, digest) = content.finish();
+                    digests.insert(slashed(name), u64::from_str_radix(&digest[..16], 16).unwrap_or_default());
+                    if rest.limit() == 1 {
+                        Ok(())
+                    } else {
+                        Err(io::Error::other("it changed while it was read"))
+                    }
                 }),
                 _ => builder.append_data(&mut header, name, io::empty()),
             };
             added.map_err(|error| named(found.as_ref().map_or(name, |(path, _)| path), &error))?;
-            if builder.get_ref().get_ref().len() > max_bytes {
-                return Ok(None);
-            }
         }
-        Ok(Some(builder.into_inner()?.finish()?).filter(|archive| archive.len() <= max_bytes))
+        let (encoder, diff_id) = builder.into_inner()?.finish();
+        let (buffered, digest) = encoder.finish()?.finish();
+        let mut file = buffered.into_inner()?;
+        let size = file.stream_position()?;
+        file.rewind()?;
+        Ok((Layer { file, size, digest, diff_id }, digests))
     }
 }
 
@@ -135,15 +163,6 @@ fn named(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-fn contents(path: &Path, metadata: &Metadata) -> io::Result<Vec<u8>> {
-    let mut data = Vec::new();
-    File::open(path)?.take(metadata.len() + 1).read_to_end(&mut data)?;
-    match data.len() as u64 == metadata.len() {
-        true => Ok(data),
-        false => Err(io::Error::other("it changed while it was read")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -151,11 +170,13 @@ mod tests {
     use super::*;
     use crate::platform::fixtures::{Listener, set_mode, symlink};
 
-    fn packed(path: &Path, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
+    fn packed(path: &Path) -> io::Result<Vec<u8>> {
         let mut snapshot = Snapshot::default();
         snapshot.add("".as_ref(), path, &[&path.join("skipped")])?;
         snapshot.add_directory("new/empty".as_ref());
-        snapshot.pack(max_bytes)
+        let mut bytes = Vec::new();
+        snapshot.pack()?.0.file.read_to_end(&mut bytes)?;
+        Ok(bytes)
     }
 
     #[test]
@@ -172,7 +193,7 @@ mod tests {
             set_mode(top.path(), 0o711).unwrap();
             symlink("/etc", top.path().join("link")).unwrap();
             Listener::bind(top.path().join("socket")).unwrap();
-            packed(top.path(), 1 << 20).unwrap().unwrap()
+            packed(top.path()).unwrap()
         });
         assert_eq!(archives[0], archives[1]);
         let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(archives[0].as_slice()));
@@ -195,8 +216,8 @@ mod tests {
     #[test]
     fn what_is_too_large_is_refused_without_reading_it() {
         let top = tempfile::tempdir().unwrap();
-        assert_eq!(packed(top.path(), 10).unwrap(), None);
+
         File::create(top.path().join("disk")).unwrap().set_len(1 << 40).unwrap();
-        assert_eq!(packed(top.path(), 1 << 20).unwrap_err().to_string(), "it is larger than 256 MiB");
+        assert_eq!(packed(top.path()).unwrap_err().to_string(), "it is larger than 2048 MiB");
     }
 }

@@ -50,7 +50,7 @@ impl Checkout {
     }
 
     fn on_the_node(&self, services: &str, before: Option<&Deploy>) -> Result<Deploy, String> {
-        let local = Local { is_only_node: true, written: Vec::new() };
+        let local = Local { is_node: false, is_only_node: true, written: Vec::new() };
         self.run(services, &before.map(Deploy::live).unwrap_or_default(), &local)
     }
 }
@@ -177,8 +177,11 @@ fn a_volume_stays_when_folders_are_added_renamed_or_too_large() {
 #[test]
 fn a_folder_that_a_container_writes_is_not_copied() {
     let project = Checkout::with(&["data/x"]);
-    let local =
-        Local { is_only_node: false, written: vec![(project.path("data").into(), "shop-db-1".into())] };
+    let local = Local {
+        is_node: false,
+        is_only_node: false,
+        written: vec![(project.path("data").into(), "shop-db-1".into())],
+    };
     assert!(project.run(DB, &Deployed::default(), &local).unwrap_err().contains("shop-db-1 writes"));
 }
 

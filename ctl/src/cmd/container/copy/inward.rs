@@ -127,7 +127,13 @@ async fn send(
     making: tokio::task::JoinHandle<std::io::Result<Copied>>,
     meter: &Meter,
 ) -> Result<Copied, CommandError> {
-    let open = WriteFilesOpen { container: container.to_owned(), path, keep_owners: options.keep_owners };
+    let open = WriteFilesOpen {
+        deleted: Vec::new(),
+        is_project_folder: false,
+        container: container.to_owned(),
+        path,
+        keep_owners: options.keep_owners,
+    };
     let meter = meter.clone();
     let (requests, stream) = mpsc::channel(QUEUE);
     let message = |message| WriteFilesRequest { message: Some(message) };

@@ -1,0 +1,12 @@
+//! Stops tasks that are in the namespaces of a task that has ended. Their successors join the next one.
+
+use super::slot::Slot;
+use super::{Outcome, View};
+use crate::{Change, Desired, Ids, Timestamp, colocation};
+
+/// Looks at the tasks of one service.
+pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
+    let orphans = view.slots().flat_map(Slot::wanted).filter(|task| colocation::is_orphan(&view.state, task));
+    let changes = orphans.map(|task| Change::Desire { task: task.id, desired: Desired::Shutdown }).collect();
+    Outcome { changes, due: None }
+}

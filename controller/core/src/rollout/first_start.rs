@@ -1,0 +1,63 @@
+//! The first start of a stack or service. Under Compose, an application crashes and restarts until its database has initialised
+//! itself, and a database that is killed meanwhile may be left half made.
+
+use std::collections::BTreeMap;
+
+use crate::convergence::Convergence;
+use crate::object::{Dependency, Rollout, Stack, StackContent};
+use crate::reconcile::restart;
+use crate::{Service, State, Task, TaskState, Timestamp, generation};
+
+/// Exit codes of a container whose program could not be started. Waiting does not help.
+const START_FAILURES: std::ops::RangeInclusive<i32> = 125..=127;
+
+/// Whether the deploy in progress has nothing to return to. If it fails, its services stay.
+pub(super) fn is_first_deploy(state: &State, stack: &Stack) -> bool {
+    let was_empty = stack.rollout.as_ref().is_some_and(|rollout| rollout.before.services.is_empty());
+    state.records(generation::COMPOSE) && (was_empty || stack.is_unfinished())
+}
+
+/// Whether a service that this deploy has created at `since` may be crashing only because another one is not up yet.
+pub(super) fn may_recover(state: &State, rollout: &Rollout, service: &Service, since: Timestamp) -> bool {
+    let ended = state.tasks_of_service(&service.id).filter(|task| task.state.ended_by_itself());
+    let will_restart = ended.max_by_key(|task| task.made_in).is_some_and(|last| {
+        has_crashed(last) && !last.ran_out_of_memory() && restart::due(service, last).is_some()
+    });
+    // Compose restarts what others wait for only if the file says so, and such a job has the condition `any` otherwise.
+    let is_meant =
+        !service.spec.mode.is_job() || service.spec.restart.condition == crate::RestartCondition::OnFailure;
+    service.created_at == since && rollout.applied.len() > 1 && will_restart && is_meant
+}
+
+/// Whether a failed first deploy has left a service without a task that may be working. The next deploy creates it anew.
+#[must_use]
+pub fn has_failed(state: &State, service: &Service) -> bool {
+    let tasks = || state.tasks_of_service(&service.id);
+    let has_worked =
+        tasks().any(|task| task.state == TaskState::Complete && restart::due(service, task).is_none());
+    !has_worked
+        && !service.waits
+        && !tasks().any(|task| task.is_wanted() && task.state >= TaskState::Starting)
+}
+
+/// Whether its program has started, and exited with an error.
+pub(super) fn has_crashed(task: &Task) -> bool {
+    task.state == TaskState::Failed && task.exit_code.is_some_and(|code| !START_FAILURES.contains(&code))
+}
+
+/// Whether a service that has not had its turn waits only for others that are still on their way.
+pub(super) fn can_start_more(
+    rollout: &Rollout,
+    content: &StackContent,
+    verdicts: &BTreeMap<&str, Convergence>,
+    is_met: impl Fn(&Dependency) -> bool,
+) -> bool {
+    let is_coming = |other: &Dependency| {
+        matches!(verdicts.get(other.service.as_str()), Some(Convergence::Waiting { .. }))
+    };
+    let mut pending = content.services.iter().filter(|service| rollout.pending.contains(&service.spec.name));
+    pending.any(|service| {
+        service.depends_on.iter().any(is_coming)
+            && service.depends_on.iter().all(|other| is_met(other) || is_coming(other))
+    })
+}
