@@ -78,11 +78,23 @@ zoo: ## Test 24 images of real software with ctl and docker (ZOO=redis,nginx sel
 	@ROADSTEAD_ZOO=$(or $(ZOO),all) $(CARGO) test --locked --workspace --test zoo -- --nocapture
 
 .PHONY: clients
-clients: ## Test real Docker clients: compose, buildx, libraries, Testcontainers, act, dev containers, Traefik; needs root
+clients: ## Test real Docker clients: compose, buildx, libraries, Testcontainers, act, dev containers, Traefik, kind; needs root
 	@tests/install clients
 	@$(CARGO) build --locked --workspace --bins
 	@tests/clients/run
 	@ROADSTEAD_PLUGINS=$(CURDIR)/target/clients/plugins $(CARGO) test --locked --workspace --test conformance build::
+
+.PHONY: census
+census: ## Plan every Compose file below FILES on two nodes, and count refusals and warnings (FROM=COMMIT for its programs); needs root
+	@tests/install test && tests/tools compose
+	@$(CARGO) build --locked --workspace --bins
+	@$(if $(FROM),ROADSTEAD_PROGRAMS=$$(tests/upgrade/build $(FROM))) tests/stacks/census "$(FILES)"
+
+.PHONY: stacks
+stacks: ## Run WordPress, Gitea, etcd and Traefik on three nodes and under Docker, through an update and a drain (ONLY selects); needs root
+	@tests/install test && tests/tools compose docker stacks
+	@$(CARGO) build --locked --workspace --bins
+	@tests/stacks/run $(ONLY)
 
 .PHONY: operations
 operations: ## Count failed requests during updates, kills and outages, at 250 a second; needs root

@@ -2,7 +2,9 @@
 //! namespaces, driven by `ctl` as a user drives them.
 
 mod adoption;
+mod app;
 mod bad_input;
+mod compose;
 mod control;
 mod deploy;
 mod dev;

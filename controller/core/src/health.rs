@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 23] = [
+pub const CHECKS: [&str; 26] = [
     "no-leader",
     "recovery",
     "many-nodes-down",
@@ -38,6 +38,9 @@ pub const CHECKS: [&str; 23] = [
     "autoscale",
     "canary",
     "job-failed",
+    "job-overdue",
+    "colocation",
+    "fixed-address",
     "certificate",
     "http-errors",
     "volume-copy",

@@ -73,7 +73,9 @@ impl Shape {
             Named(shape) => Some(shape),
             Object(fields) => match fields.iter().find(|(name, _)| *name == key) {
                 Some((_, shape)) => Some(shape),
-                None => (key.starts_with("x-") || key == crate::load::RELATIVE).then_some(&Any),
+                None => (key.starts_with("x-")
+                    || [crate::load::RELATIVE, crate::load::IN_HOME].contains(&key))
+                .then_some(&Any),
             },
             _ => None,
         }

@@ -209,3 +209,33 @@ proptest! {
         prop_assert_eq!(site.run(40), settled);
     }
 }
+
+#[test]
+fn a_busy_task_gets_no_new_requests_and_goes_once_it_is_idle() {
+    let mut site = autoscaled(3, "max=3,rps=10,scale-down-delay=10s");
+    for name in ["n1", "n2"] {
+        let node = site.cluster.node(name);
+        let description =
+            NodeDescription { agent_generation: controller_core::GENERATION, ..node.description.clone() };
+        site.cluster.must(&controller_core::Command::RegisterNode {
+            id: node.id,
+            description,
+            at: site.cluster.now,
+        });
+    }
+    let targets = |site: &Site| {
+        controller_core::routes::targets(&site.cluster.state, site.cluster.service("web"), 80).len()
+    };
+    site.route.busy = [crate::volumes::wanted(&site.cluster, "web")[1].addresses[0].address].into();
+    assert_eq!(site.run(60), 2, "the third is idle");
+    assert_eq!(targets(&site), 1);
+    site.route.requests_per_second = 10.0;
+    assert_eq!(site.run(20), 2);
+    assert_eq!(targets(&site), 2, "the load is back");
+
+    site.route = RouteLoad::default();
+    site.task.connections = Some(1);
+    assert_eq!(site.run(60), 2, "another service is connected");
+    site.task.connections = Some(0);
+    assert_eq!(site.run(4), 1);
+}

@@ -26,7 +26,7 @@ fn found_with(cluster: &Cluster, observed: &Observed) -> Vec<String> {
     all.iter().map(|one| format!("{} {} {}", one.severity.name(), one.check, one.object)).collect()
 }
 
-fn found(cluster: &Cluster) -> Vec<String> {
+pub(crate) fn found(cluster: &Cluster) -> Vec<String> {
     found_with(cluster, &Observed::default())
 }
 

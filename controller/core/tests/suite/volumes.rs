@@ -66,7 +66,7 @@ pub(crate) fn deployed(specs: impl IntoIterator<Item = ServiceSpec>) -> Cluster 
     cluster
 }
 
-fn wanted(cluster: &Cluster, service: &str) -> Vec<Arc<Task>> {
+pub(crate) fn wanted(cluster: &Cluster, service: &str) -> Vec<Arc<Task>> {
     let id = cluster.service(service).id;
     cluster.state.tasks_of_service(&id).filter(|task| task.is_wanted()).cloned().collect()
 }
@@ -77,14 +77,14 @@ pub(crate) fn nodes(cluster: &Cluster, service: &str) -> Vec<String> {
     nodes.map(|node| node.name.clone()).collect()
 }
 
-fn crash(cluster: &mut Cluster, service: &str) {
+pub(crate) fn crash(cluster: &mut Cluster, service: &str) {
     for task in wanted(cluster, service) {
         cluster.agents.get_mut(&task.node.unwrap()).unwrap().doomed.insert(task.id);
     }
     cluster.settle();
 }
 
-fn set(cluster: &mut Cluster, node: &str, availability: Availability) {
+pub(crate) fn set(cluster: &mut Cluster, node: &str, availability: Availability) {
     let id = cluster.node(node).id;
     cluster.must(&Command::UpdateNode {
         id,

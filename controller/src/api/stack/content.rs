@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use container_spec::route::Route;
 use container_spec::task::MAX_ARCHIVE_BYTES;
+use controller_core::NetworkSpec;
 use controller_core::spec::registry;
 use controller_core::{
     Command, Dependency, File, FileId, FileKind, STACK_LABEL, Service, StackContent, StackNetwork,
@@ -149,6 +150,18 @@ pub(super) async fn asked(
         let ipv6 = wanted.ipv6;
         let name = wanted.name.clone();
         let spec = convert::network_spec(wanted).map_err(about("network", &name))?;
+        // Compose joins a network that the file names and another project has made.
+        let is_usable = |live: &NetworkSpec| {
+            !is_of_stack(&live.labels, trial.stack)
+                && live.internal == spec.internal
+                && live.encrypted == spec.encrypted
+        };
+        if !name.starts_with(&format!("{}_", trial.stack))
+            && trial.state.network_by_name(&name).is_some_and(|live| is_usable(&live.spec))
+        {
+            trial.warnings.push(format!("network {name} exists and is not this stack's, so it is used as it is; declare it as external"));
+            continue;
+        }
         content.networks.push(StackNetwork { spec, ipv4, ipv6 });
     }
     let mut lookups = JoinSet::new();

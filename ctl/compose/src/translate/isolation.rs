@@ -10,7 +10,7 @@ use super::{Stack, networks};
 use crate::session;
 
 pub(super) fn isolation(keys: &Keys<'_>, stack: &Stack<'_>) -> Isolation {
-    if !["", "runc"].contains(&keys.text("runtime").as_str()) {
+    if !["", "runc", "nvidia"].contains(&keys.text("runtime").as_str()) {
         keys.error("runtime", "nodes have only their own runtime; remove it, and use gpus for GPUs");
     }
     if !["", "default"].contains(&keys.text("isolation").as_str()) {

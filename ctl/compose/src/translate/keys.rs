@@ -163,7 +163,7 @@ impl<'a> Keys<'a> {
 
     /// The value that stands for the word at `key`.
     pub(super) fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Option<T> {
-        self.parsed(key, |text| match choices.iter().find(|(word, _)| *word == text) {
+        self.parsed(key, |text| match choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(text)) {
             Some((_, value)) => Ok(*value),
             None => {
                 let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();

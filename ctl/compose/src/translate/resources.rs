@@ -102,6 +102,16 @@ fn devices(service: &Keys<'_>, reservations: &Keys<'_>) -> Devices {
     for keys in service.objects("gpus").iter().chain(&reservations.objects("devices")) {
         devices.names.extend(requested(keys));
     }
+    if service.text("runtime") == "nvidia" && devices.names.is_empty() {
+        let variables: Vec<_> = service.pairs("environment");
+        // NVIDIA's images set it to all.
+        let visible = variables
+            .iter()
+            .find(|(name, _)| name == "NVIDIA_VISIBLE_DEVICES")
+            .map_or("all", |(_, value)| value);
+        let gpus = visible.split(',').map(str::trim).filter(|gpu| !["", "none", "void"].contains(gpu));
+        devices.names.extend(gpus.map(|gpu| format!("nvidia.com/gpu={gpu}")));
+    }
     devices
 }
 

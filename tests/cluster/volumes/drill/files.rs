@@ -11,6 +11,8 @@ const SERVICE: &str = r#"x-db: &db
   image: busybox
   init: true
   restart: always
+  post_start: [command: touch /tmp/started]
+  pre_stop: [command: sync]
   command:
     - sh
     - -ec
@@ -68,9 +70,13 @@ impl Drill<'_, '_> {
         let sleep =
             if stack == "blog" { "x-autoscale: 'min=0,max=1,scale-down-delay=10s,warm-up=1s'" } else { "" };
         let service = format!(
-            "db: {{<<: *db, environment: [V={}], volumes: ['{mount}'], x-route: '{stack}.test=80,tls=off', {sleep}}}",
+            "db: {{<<: *db, container_name: {stack}-db, environment: [V={}], volumes: ['{mount}'], x-route: '{stack}.test=80,tls=off', {sleep}}}",
             self.rng.index(3)
         );
+        // It has to follow the database through every move, failover and restore.
+        let sidecar = "sidecar: {image: busybox, init: true, command: sleep 9999, network_mode: 'service:db', depends_on: [db]}";
+        let service =
+            if sleep.is_empty() && self.rng.percent(50) { format!("{service}, {sidecar}") } else { service };
         self.write(&format!("{stack}.yaml"), &format!("{SERVICE}\nservices: {{{service}}}\n{declaration}"));
         let said = self.ctl(&format!("deploy --yes -p {stack} -f {stack}.yaml"));
         self.follow_plan(stack, said);

@@ -21,6 +21,9 @@ use crate::ship::Source;
 /// Of the room in the log, this is kept for the references that stand for larger archives.
 const REFERENCE_BYTES: usize = 128 << 10;
 
+/// Marks the mount of a path that the project does not have.
+const MISSING_LABEL: &str = "roadstead.missing";
+
 /// For the lists of files that nodes check for conflicts.
 const MAX_LISTING_BYTES: usize = 3 << 20;
 
@@ -80,9 +83,11 @@ pub(super) fn apply(
     for mount in mounts.iter().filter(|mount| mount.read_only) {
         layout.place_read_only(mount, deployed)?;
     }
+    let mut missing = std::collections::BTreeSet::new();
     for mount in &mounts {
-        layout.check_exists(mount)?;
+        missing.extend(layout.check_exists(mount, deployed)?);
     }
+    layout.warn_of(Vec::from_iter(missing), "missing, so mounted as an empty folder, as under Compose");
     // Last, since these can do without an archive if there is no room left.
     layout.pack_kept_volumes();
     layout.warn();
@@ -189,8 +194,12 @@ impl<'a> Layout<'a> {
         place::locate(&self.data, path).map(|(_, place)| place).or_else(|| self.read_only.get(path).cloned())
     }
 
-    /// A missing path is an error, unless it is a folder for data.
-    fn check_exists(&mut self, mount: &ProjectMount) -> Result<(), CommandError> {
+    /// A missing path becomes an empty folder, unless a deployed service has its content. Returns it if it was hardly meant as one.
+    fn check_exists(
+        &mut self,
+        mount: &ProjectMount,
+        deployed: &Deployed,
+    ) -> Result<Option<String>, CommandError> {
         let path = &mount.source;
         // It would be another volume than that of the other spelling, and an empty one when deployed from Linux.
         let is_checked = !cfg!(target_os = "linux") && path.starts_with(self.project.directory());
@@ -203,14 +212,18 @@ impl<'a> Layout<'a> {
         let is_here = is_real && self.local.is_only_node;
         let is_elsewhere = is_real || data.is_some_and(|data| data.is_kept);
         if !place::is_missing(path) || (is_elsewhere && !is_here) {
-            return Ok(());
+            return Ok(None);
         }
         let holds_data = data.is_some() || self.data.iter().any(|data| data.path.starts_with(path));
-        if !mount.may_create || place::looks_like_file(path) || !(is_here || holds_data) {
+        let is_unexpected = place::looks_like_file(path) || !(is_here || holds_data);
+        let had_content = deployed
+            .mount(&mount.service, &mount.target)
+            .is_some_and(|old| !old.labels.contains_key(MISSING_LABEL));
+        if !mount.may_create || is_unexpected && had_content {
             return Err(self.error(mount, "does not exist").hint("create it, or remove the mount"));
         }
         self.outcome.missing_folders.extend(is_here.then(|| path.clone()));
-        Ok(())
+        Ok(is_unexpected.then(|| self.relative(path)))
     }
 
     /// Makes the archive `name` of paths that lie in one volume, unless there is nothing. Returns whether it has files.
@@ -218,11 +231,15 @@ impl<'a> Layout<'a> {
     fn pack(&mut self, name: &str, parts: &[(&Path, &Place)], may_be_large: bool) -> io::Result<bool> {
         let mut snapshot = Snapshot::default();
         for (path, place) in parts {
-            let Place::Volume { subpath, .. } = place else { continue };
+            let Place::Volume { name: volume, subpath } = place else { continue };
             let is_inside = |inner: &&Path| inner != path && place::below(path, inner).is_some();
             let elsewhere: Vec<&Path> =
                 self.data.iter().map(|data| data.path.as_path()).filter(is_inside).collect();
             snapshot.add(subpath, path, &elsewhere)?;
+            let is_kept = self.data.iter().any(|data| data.is_kept && data.path == *path);
+            if place::is_missing(path) && !is_kept && (volume.is_empty() || place::looks_like_file(path)) {
+                snapshot.add_directory(subpath);
+            }
             // What is mounted from inside a volume, or into a read-only one, has to be there.
             for inner in self
                 .mounts
@@ -234,7 +251,7 @@ impl<'a> Layout<'a> {
                 let name = subpath.join(inner.strip_prefix(path).unwrap_or(inner));
                 if inner.is_file() {
                     snapshot.add(&name, inner, &[])?;
-                } else if inner.is_dir() || !place::looks_like_file(inner) {
+                } else if inner.is_dir() || !place::looks_like_file(inner) || !elsewhere.contains(&inner) {
                     snapshot.add_directory(&name);
                 }
             }
@@ -405,6 +422,9 @@ impl<'a> Layout<'a> {
             labels: labels
                 .into_iter()
                 .filter(|_| !name.is_empty())
+                .chain(
+                    (name.is_empty() && place::is_missing(path)).then(|| (MISSING_LABEL, "true".to_owned())),
+                )
                 .map(|(key, value)| (key.to_owned(), value))
                 .collect(),
             source: name,
