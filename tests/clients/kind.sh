@@ -2,6 +2,7 @@
 # kind creates a Kubernetes cluster, a pod reaches a container beside its node, and deleting the cluster leaves nothing.
 # The node's image is made here, and its large programs are mounted.
 here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=tests/clients/common.sh
 . "$here/common.sh"
 tools=$CACHE/kubernetes
 export PATH="$PATH:$CACHE/kind/bin:$tools/bin" KUBECONFIG="$work/kubeconfig"

@@ -1,7 +1,7 @@
 """Plans the Compose files below a folder, and counts refusals and warnings by kind: census.py FOLDER REPORT
 
-A file counts if Compose can load it as it is and finds the files of its secrets and configs. What it needs under Compose too is
-created first: external objects, and the host paths of binds in the long syntax. Nothing is built or pulled. Fails if fewer than 99 % are accepted.
+A file counts if Compose can load it as it is and finds the files of its secrets and configs. Its external objects are created first,
+as Compose needs too. Nothing is built or pulled. Fails if fewer than 99 % are accepted.
 """
 
 import json
@@ -45,10 +45,6 @@ def create_external(model: dict[str, Any]) -> None:
         for entry in model.get(f"{kind}s", {}).values():
             if entry.get("external"):
                 run("ctl", kind, "create", *before, entry["name"], *after)
-    for service in model["services"].values():
-        for mount in service.get("volumes", []):
-            if mount["type"] == "bind" and "bind" not in mount:
-                run("mkdir", "--parents", "--", mount["source"])
 
 
 def plan(path: Path, folder: Path) -> Outcome:

@@ -181,9 +181,7 @@ fn item(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<Volume> {
 
 /// Returns whether Compose would create a missing source. A node does so once, unless the file asks for it.
 fn bind(keys: &Keys<'_>, mount: &mut Mount) -> bool {
-    let Some(bind) = keys.maybe_object("bind") else {
-        return false;
-    };
+    let Some(bind) = keys.maybe_object("bind") else { return true };
     // Nodes do not confine containers with SELinux, so files need no label.
     bind.skip(&["selinux"]);
     let create_host_path = bind.maybe_flag("create_host_path");
