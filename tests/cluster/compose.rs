@@ -18,8 +18,9 @@ impl App<'_> {
     #[track_caller]
     fn sees(&self, task: &str, script: &str, expected: &str) {
         wait::until(&format!("{script} prints {expected}"), TIMEOUT, || {
-            let said =
-                programs::said(&programs::output(self.command(&format!("exec {task} sh -ec")).arg(script)));
+            let said = programs::said(&programs::output(
+                self.command(&format!("exec {task} timeout 10 sh -ec")).arg(script),
+            ));
             if said.trim() == expected { Ok(()) } else { Err(said) }
         });
     }

@@ -2,6 +2,7 @@
 
 mod clients;
 mod copies;
+mod hosted;
 mod protocol;
 mod services;
 mod trust;

@@ -18,6 +18,7 @@ mod fuzz;
 mod images;
 mod import;
 mod import_volume;
+mod kubernetes_nodes;
 mod links;
 mod networks;
 mod oci;

@@ -165,3 +165,26 @@ async fn carry(mut client: TcpStream, destinations: &Destinations) -> std::io::R
     }
     copy_bidirectional(&mut client, &mut target).await.map(drop)
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_relayed_client_is_probed() {
+        let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(port.local_addr().unwrap()).await.unwrap();
+        let (accepted, _) = port.accept().await.unwrap();
+        let socket = rustix::io::dup(&accepted).unwrap();
+        let targets = Mutex::new(vec![server.local_addr().unwrap()]);
+        tokio::spawn(async move { carry(accepted, &Destinations { side: Side::Agent, targets }).await });
+
+        client.write_u8(7).await.unwrap();
+        assert_eq!(server.accept().await.unwrap().0.read_u8().await.unwrap(), 7);
+        assert!(sockopt::socket_keepalive(&socket).unwrap());
+        assert_eq!(sockopt::tcp_keepidle(&socket).unwrap(), KEEPALIVE_IDLE);
+    }
+}

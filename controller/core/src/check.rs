@@ -139,7 +139,8 @@ fn revisions(state: &State, found: &mut Found) {
 fn updates(state: &State, found: &mut Found) {
     for service in state.services() {
         let unfinished = matches!(service.update.state, UpdateState::Updating | UpdateState::Paused);
-        if service.previous.is_some() && !unfinished {
+        let finishes_run = service.waits && service.spec.schedule.is_some();
+        if service.previous.is_some() && !unfinished && !finishes_run {
             let subject = format!("service {} is {:?}", service.spec.name, service.update.state);
             found.push(Violation {
                 rule: "a revision to return to is kept only while it may be needed",

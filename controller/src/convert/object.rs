@@ -39,6 +39,12 @@ pub(crate) fn service(state: &State, service: &Service, now: Timestamp) -> v1::S
         spec_version: service.spec_version,
         image_digest: resolved(&service.template.container.image, service.template.digest.as_deref()),
         logins: service.logins.keys().cloned().collect(),
+        container_name: service
+            .spec
+            .compose
+            .as_ref()
+            .map(|compose| compose.container_name.clone())
+            .unwrap_or_default(),
         addresses: network::addresses(&service.addresses),
         wanted: count(View::of(state, &service.id).slot_numbers().count()),
         completed: count(completed),

@@ -14,7 +14,7 @@ fn an_application_may_crash_until_its_database_is_up() {
     depends_on: [db]
     volumes: ['tries:/t']
     healthcheck: {test: test -e /tmp/page, interval: 1s}
-    command: [sh, -ec, 'wget -T 2 -qO- db/passwd || { touch /t/$$(ls /t | wc -l); exit 1; }; touch /tmp/page; sleep 999']
+    command: [sh, -ec, 'wget -qO- db/passwd || { touch /t/$$(ls /t | wc -l); exit 1; }; touch /tmp/page; sleep 999']
 volumes: {tries: {}}");
         app.sees("app_web.1", "ls /t/3", "/t/3");
     });

@@ -10,7 +10,7 @@ fn members_meet_by_all_their_names_before_they_are_healthy() {
         app.deploy_as(
             "app",
             "x-check: &check
-  test: for name in $$PEERS; do wget -T 2 -qO /dev/null $$name/hostname || exit 1; done
+  test: for name in $$PEERS; do wget -qO /dev/null $$name/hostname || exit 1; done
   interval: 1s
 services:
   mq:
@@ -67,13 +67,30 @@ fn a_connection_from_another_service_wakes_one_that_sleeps_and_keeps_it_awake() 
             wait::until("it sleeps", TIMEOUT, || {
                 let services = app.ctl("service ls");
                 if services.contains("0/0 (asleep)") { Ok(()) } else { Err(services) }
-            })
+            });
         };
         until_asleep();
-        app.sees("app_client.1", "wget -T 1 -qO- 1.api 2>&1 | grep -c 'bad address'", "1");
-        let answers =
-            app.sh("app_client.1", "for i in $(seq 20); do wget -T 100 -qO- api/hostname; sleep 1; done");
+        app.sees("app_client.1", "wget -qO- 1.api 2>&1 | grep -c 'bad address'", "1");
+        let answers = app.sh("app_client.1", "for i in $(seq 20); do wget -qO- api/hostname; sleep 1; done");
         assert_eq!(answers.lines().collect::<Vec<_>>(), [answers.lines().next().unwrap(); 20]);
         until_asleep();
+    });
+}
+
+#[test]
+fn a_name_server_at_a_fixed_address_answers_a_service_on_another_node() {
+    on_nodes(2, |app| {
+        app.deploy_as(
+            "app",
+            "services:
+  resolver:
+    <<: *web
+    command: [sh, -c, 'echo nas.example 192.0.2.9 >/zone; exec busybox dnsd -c /zone']
+    networks: {default: {ipv4_address: 172.29.7.53}}
+    deploy: {placement: {constraints: [node.hostname==n0]}}
+  client: {<<: *web, dns: 172.29.7.53, deploy: {placement: {constraints: [node.hostname==n1]}}}
+networks: {default: {ipam: {config: [subnet: 172.29.7.0/24]}}}",
+        );
+        app.sees("app_client.1", "nslookup -type=a nas.example | grep -o 192.0.2.9", "192.0.2.9");
     });
 }

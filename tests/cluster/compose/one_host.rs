@@ -28,7 +28,7 @@ volumes: {{db: {{}}}}",
             app.sees(&format!("app_{service}.1"), "echo $ROADSTEAD_NODE", &format!("n{other}"));
         }
 
-        let host = format!("unix://{}", app.root().join(format!("n{other}/run/docker.sock")).display());
+        let host = format!("unix://{}", app.root().join(format!("../n{other}/run/docker.sock")).display());
         let docker = |line: &str| {
             programs::succeed(
                 app.hosts[other].command("docker").args(["--host", &host]).args(line.split(' ')),
@@ -40,6 +40,7 @@ volumes: {{db: {{}}}}",
         }
         assert_eq!(docker("inspect --format {{.Name}} front").trim(), "/front");
         assert_eq!(docker("exec app-db-1 hostname").trim(), "base");
+        assert_eq!(app.ctl("exec front hostname"), docker("exec front hostname"));
     });
 }
 
@@ -55,9 +56,9 @@ fn shared_namespaces_and_memory_last_through_a_crash_an_update_and_a_drain() {
 volumes: {{run: {{driver_opts: {{type: tmpfs, device: tmpfs}}}}}}")
         };
         let check = |name: &str, mark: &str| {
-            app.sees("app_net.1", "wget -T 2 -qO- 127.0.0.1/hostname", name);
-            app.sees("app_net.1", "wget -T 2 -qO- reader/passwd | grep -c ^root", "1");
-            app.sees("app_reader.1", "wget -T 2 -qO- vpn:81/passwd | grep -c ^root", "1");
+            app.sees("app_net.1", "wget -qO- 127.0.0.1/hostname", name);
+            app.sees("app_net.1", "wget -qO- reader/passwd | grep -c ^root", "1");
+            app.sees("app_reader.1", "wget -qO- vpn:81/passwd | grep -c ^root", "1");
             app.sees("app_vpn.1", &format!("echo {mark} | tee /sockets/mark /dev/shm/mark"), mark);
             app.sees("app_reader.1", "cat /sockets/mark", mark);
             app.sees("app_debug.1", "pidof httpd >/dev/null; cat /dev/shm/mark", mark);

@@ -141,7 +141,13 @@ fn a_deploy_that_would_start_without_its_data_or_beside_compose_is_refused() {
         };
         refused("['db:/data']}}\nvolumes: {db: {external: true}}", "no node has the external volume db");
         let missing = project.dev.root().join("missing");
-        refused(&format!("['{}:/data']}}}}", missing.display()), "no node has the path");
+        refused(
+            &format!(
+                "[{{type: bind, source: '{}', target: /data, bind: {{create_host_path: false}}}}]}}}}",
+                missing.display()
+            ),
+            "no node has the path",
+        );
         assert!(!missing.exists());
         project.ctl("run -d --init --name app-db-1 --label com.docker.compose.project=app -v app_db:/data busybox sleep 9999");
         refused("['db:/data']}}\nvolumes: {db: }", "docker compose down");

@@ -46,7 +46,8 @@ fn files_travel_with_modes_and_links_and_return_with_a_rollback() {
         let mounts = "volumes: ['./app.conf:/etc/app.conf:ro', './init:/init:ro', './site:/site']";
         app.write("compose.yaml", &format!("services:\n{}", sleeper("web", mounts)));
         let deploy = format!("deploy -y {REMOTE}");
-        app.refused(&deploy, 6, "./app.conf does not exist");
+        let said = programs::outcome(&mut app.command(&deploy)).unwrap();
+        assert!(said.contains("./app.conf, ./init: missing"), "{said}");
         app.create("app.conf", "one ");
         app.create("site/index", "first");
         app.create("init/run", "#!/bin/sh\necho ran");
@@ -74,13 +75,13 @@ fn files_travel_with_modes_and_links_and_return_with_a_rollback() {
 }
 
 #[test]
-fn a_folder_that_services_write_is_filled_once_and_kept() {
+fn a_folder_that_services_write_takes_edits_and_is_kept() {
     with_busybox(|app| {
         let writer = sleeper("db", "volumes: ['./data:/data', './empty:/empty']");
         let reader = sleeper("backup", "volumes: ['./data/rows:/rows:ro']");
         app.write("compose.yaml", &format!("services:\n{writer}{reader}"));
         app.create("data/rows/1", "seed ");
-        let huge = || fs::File::create(app.folder.join("data/huge")).unwrap().set_len(1 << 30).unwrap();
+        let huge = || fs::File::create(app.folder.join("data/huge")).unwrap().set_len(3 << 30).unwrap();
         let deploy = format!("deploy -y {REMOTE}");
         huge();
         app.refused(&deploy, 6, "./data cannot be sent to the nodes");
@@ -91,10 +92,10 @@ fn a_folder_that_services_write_is_filled_once_and_kept() {
 
         app.write("data/rows/1", "changed ");
         app.ctl(&deploy);
-        assert_eq!(app.shell("backup", "cat /rows/*"), "seed written");
+        assert_eq!(app.shell("backup", "cat /rows/*"), "changed written");
         huge();
         app.ctl("deploy -y");
-        assert_eq!(app.shell("db", "cat /data/rows/* /empty/file"), "seed written");
+        assert_eq!(app.shell("db", "cat /data/rows/* /empty/file"), "changed written");
     });
 }
 

@@ -35,9 +35,11 @@ fn a_stack_that_would_be_refused_half_way_changes_nothing() {
             3,
             "there is no network public; create it first, with `ctl network create --driver overlay`",
         ),
-        (second("    network_mode: service:first\n"), 6, "compose.yaml:7: services.second.network_mode"),
+        (second("    network_mode: container:other\n"), 6, "compose.yaml:7: services.second.network_mode"),
         (
-            second("    volumes: ['./app.conf:/etc/app.conf']\n"),
+            second(
+                "    volumes: [{type: bind, source: ./app.conf, target: /a, bind: {create_host_path: false}}]\n",
+            ),
             6,
             "compose.yaml:7: ./app.conf does not exist",
         ),
@@ -73,7 +75,7 @@ fn a_route_that_would_not_be_served_gets_a_warning() {
     assert!(plan("deploy: {x-route: a.test=80}").contains("services.first.deploy.x-route: ignored"));
 
     assert!(!said("service create -d --name proxy --publish 443:80 roadstead/hello").contains("warning"));
-    let warning = "service proxy publishes port 443, which routers need for routes such as a.test";
+    let warning = "service proxy shares port 443 with routes such as a.test";
     assert!(plan("x-route: a.test=80").contains(warning));
     assert!(said("service create -d --name web --route a.test=80 roadstead/hello").contains(warning));
     assert!(!plan("ports: ['8080:80']").contains("warning"), "this stack has no part in it");

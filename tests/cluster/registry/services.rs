@@ -45,6 +45,13 @@ fn a_stack_follows_its_tag_and_a_rollback_lasts_until_the_next_push() {
 
         shell.run("image u1 $UP/up:1; ctl service create --name up --follow-tag 1s --stop-signal KILL $UP/up:1; image u2 $UP/up:1");
         shell.until("ctl exec up.1 cat /version", "u2");
+
+        // Pushes to the cluster's registry are seen at once, so no regular look comes between the two moves.
+        shell.run("image good $R/app:good; crane tag $R/app:good main; ctl service create --name app --follow-tag on --stop-signal KILL $R/app:main");
+        shell.run("image bad $R/app:main");
+        shell.until("ctl exec app.1 cat /version", "bad");
+        shell.run("crane tag $R/app:good main");
+        shell.until("ctl exec app.1 cat /version", "good");
     });
 }
 
@@ -58,6 +65,7 @@ fn the_cluster_and_its_ci_cost_upstream_one_pull_and_outlast_it() {
         assert_eq!(shell.run(from_cache), "v1");
         let requests = |kind: &str| shell.run(&format!("grep -c '\"GET /v2/public/{kind}/' registry.log"));
         assert_eq!([requests("manifests"), requests("blobs")], ["1", "3"]);
+        shell.says("curl -sS -u any:$(cat token) https://$R/v2/public/manifests/1?ns=$UP", "layers");
         shell.fails("crane tag $R/${UP/:/_}/public:1 2", "read-only cache");
         assert_eq!(
             shell.run(&format!("image v2 $UP/public:1 >&2; {from_cache}")),

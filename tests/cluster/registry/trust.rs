@@ -6,9 +6,10 @@ use itest::solo::Solo;
 
 use super::{Shell, with_cluster};
 
-const KEYS: &str = "for key in ours other; do cosign generate-key-pair --output-key-prefix $key; done
+pub(super) const KEYS: &str =
+    "for key in ours other; do cosign generate-key-pair --output-key-prefix $key; done
                     cosign signing-config create >signing.json; cosign trusted-root create >root.json";
-const BUNDLE: &str = "--yes --allow-http-registry --allow-insecure-registry --signing-config signing.json --trusted-root root.json";
+pub(super) const BUNDLE: &str = "--yes --allow-http-registry --allow-insecure-registry --signing-config signing.json --trusted-root root.json";
 const OLDER_FORM: &str = "--yes --allow-http-registry --allow-insecure-registry --use-signing-config=false --new-bundle-format=false --tlog-upload=false";
 
 /// `$R` lists referrers by its API, and `$UP` under a tag.
@@ -45,6 +46,11 @@ fn only_a_signature_of_this_image_by_this_key_counts() {
             "echo {{}} >claim; cosign attest {BUNDLE} --key ours.key --predicate claim $R/bundle:1"
         ));
         shell.fails("ctl image verify $R/bundle:1", "attestation");
+        let require = |kind: &str| {
+            format!("ctl trust require $R --key ours.pub --attestation {kind}; ctl image verify $R/bundle:1")
+        };
+        shell.says(&require("https://cosign.sigstore.dev/attestation/v1"), "Verdict:  allowed");
+        assert_eq!(shell.fails(&require("https://slsa.dev/provenance/v1"), "slsa.dev"), 8);
 
         for algorithm in ["ed25519", "rsa", "ec -pkeyopt ec_paramgen_curve:P-384"] {
             shell.run(&format!("openssl genpkey -algorithm {algorithm} -out own.pem; cosign import-key-pair -y --key own.pem -o own"));

@@ -123,8 +123,9 @@ fn services(state: &State, found: &mut Found) {
             found.push(Violation { rule: "a service has addresses where its tasks may be", subject });
         }
         let asked = resolve_networks(state, &mut service.spec.clone());
-        if state.networks_of(&service.template)
-            != state.networks_or_default(asked.clone().unwrap_or_default())
+        if service.spec.options.joins_networks()
+            && state.networks_of(&service.template)
+                != state.networks_or_default(asked.clone().unwrap_or_default())
         {
             let subject = format!("service {name}: {asked:?}, {:?}", service.template.networks);
             found.push(Violation {

@@ -23,9 +23,10 @@ pub(super) fn may_recover(state: &State, rollout: &Rollout, service: &Service, s
     let will_restart = ended.max_by_key(|task| task.made_in).is_some_and(|last| {
         has_crashed(last) && !last.ran_out_of_memory() && restart::due(service, last).is_some()
     });
-    // Compose restarts what others wait for only if the file says so, and such a job has the condition `any` otherwise.
-    let is_meant =
-        !service.spec.mode.is_job() || service.spec.restart.condition == crate::RestartCondition::OnFailure;
+    // Compose restarts only what the file tells it to. Without that, a service may complete, and a job has the condition `any`.
+    let policy = &service.spec.restart;
+    let is_meant = !policy.may_complete
+        && (!service.spec.mode.is_job() || policy.condition == crate::RestartCondition::OnFailure);
     service.created_at == since && rollout.applied.len() > 1 && will_restart && is_meant
 }
 

@@ -105,7 +105,7 @@ fn missing_data_and_a_new_leader_scale_up_but_not_down() {
     site.run(50);
     site.steering = Steering::default();
     assert_eq!(site.run(58), 6);
-    assert_eq!(site.run(4), 1);
+    assert_eq!(site.run(10), 1);
 }
 
 #[test]

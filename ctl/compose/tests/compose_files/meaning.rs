@@ -42,12 +42,13 @@ fn a_network_mode_replaces_networks_and_ports() {
 }
 
 #[test]
-fn a_fixed_address_that_another_key_uses_is_an_error() {
+fn a_fixed_address_becomes_that_of_the_service() {
     let stack = translate(
         "services: {a: {image: a, networks: {default: {ipv4_address: 10.0.0.5}}},
           b: {image: a, environment: {URL: 'http://10.0.0.5:80/'}}}",
     );
-    assert_eq!(findings(&stack), [("services.a.networks.default.ipv4_address", true)]);
+    assert_eq!(findings(&stack), []);
+    assert_eq!(spec(&stack, "a").networks[0].addresses, ["10.0.0.5"]);
 }
 
 #[test]
@@ -83,19 +84,28 @@ fn devices_under_volumes_are_devices() {
 }
 
 #[test]
-fn only_the_projects_paths_are_sent_and_no_other_is_created_unasked() {
+fn the_projects_paths_are_sent_and_others_are_created_as_under_compose() {
     let top = folder(&[]);
     let inside = top.path().join("in").display().to_string();
     let text = format!(
         "services: {{a: {{image: a, volumes: ['./a:/a', '../b:/b', '{inside}:/c', '~/d:/d', '/srv:/e',
+          {{type: bind, source: /long, target: /g}}, {{type: bind, source: /never, target: /h, bind: {{create_host_path: false}}}},
           {{type: bind, source: /srv, target: /f, bind: {{create_host_path: true}}}}]}}}}"
     );
     std::fs::write(top.path().join("compose.yaml"), text).unwrap();
     let stack = compose::translate(&load_in(top.path()).unwrap()).unwrap();
-    assert_eq!(stack.project_mounts.iter().map(|it| &it.target).collect::<Vec<_>>(), ["/a", "/b", "/c"]);
+    assert_eq!(
+        stack.project_mounts.iter().map(|it| &it.target).collect::<Vec<_>>(),
+        ["/a", "/b", "/c", "/d"]
+    );
     let created: Vec<_> =
         mounts(&stack, "a").iter().filter(|it| it.create_source).map(|it| &it.target).collect();
     assert_eq!(created, ["/f"]);
+    let creatable = &stack.spec.services[0].compose.as_ref().unwrap().creatable_paths;
+    assert_eq!(
+        ["/srv", "/long", "/never"].map(|path| creatable.contains(&path.to_owned())),
+        [true, true, false]
+    );
 }
 
 #[test]
@@ -105,7 +115,7 @@ fn roadsteads_own_keys_are_translated() {
 services:
   a: {image: a, x-allow-overlap: 'true', volumes: ['cache:/c', 'old:/o'], secrets: [{source: s, x-env: TOKEN}]}
   b: {image: a, x-schedule: '0 3 * * *'}
-  c: {image: a, x-schedule: {cron: '@daily', time_zone: Europe/Berlin}, deploy: {mode: global}}
+  c: {image: a, x-schedule: {cron: '@daily', time_zone: Europe/Berlin, timeout: 2h}, deploy: {mode: global}}
   d: {image: a, restart: always, deploy: {placement: {constraints: [node.role == manager]}}}
 volumes: {cache: {x-per-node: true}, old: {external: true}}
 secrets: {s: {environment: FROM_SHELL}}",
@@ -118,6 +128,7 @@ secrets: {s: {environment: FROM_SHELL}}",
     assert_eq!(a.container.as_ref().unwrap().files[0].variable, "TOKEN");
     assert_eq!((b.mode(), &*b.schedule.as_ref().unwrap().cron), (Mode::ReplicatedJob, "0 3 * * *"));
     assert_eq!((c.mode(), &*c.schedule.as_ref().unwrap().time_zone), (Mode::GlobalJob, "Europe/Berlin"));
+    assert_eq!(c.run_timeout_seconds, Some(7200));
     assert_eq!([a, b, d].map(|it| it.restart.unwrap_or_default().may_complete), [true, false, false]);
 }
 
@@ -134,7 +145,7 @@ fn each_kind_of_warning_is_one_line_and_what_works_has_none() {
     let service = |name| {
         let volumes = "['db:/db:Z', './conf:/conf:z', '/var/run/docker.sock:/var/run/docker.sock']";
         format!(
-            "  {name}: {{image: a, container_name: {name}, user: ${name}, volumes: {volumes}, ports: [80]}}\n"
+            "  {name}: {{image: a, container_name: {name}, user: ${name}, volumes: {volumes}, cpu_count: 1}}\n"
         )
     };
     let project =
@@ -145,7 +156,6 @@ fn each_kind_of_warning_is_one_line_and_what_works_has_none() {
         ["compose.yaml:2: the variables a, b, c, d, e are not set; using empty strings"]
     );
     let [line] = &compose::translate(&project).unwrap().warnings()[..] else { panic!("not one line") };
-    let start =
-        "compose.yaml:2: services.a.ports, services.b.ports, services.c.ports and 2 more: not published";
+    let start = "compose.yaml:2: services.a.cpu_count, services.b.cpu_count, services.c.cpu_count and 2 more: ignored";
     assert!(line.starts_with(start), "{line}");
 }

@@ -191,8 +191,8 @@ fn deploy_is_translated_whole() {
 #[test]
 fn what_a_cluster_cannot_honor_is_named_with_its_line() {
     for (line, key, is_error) in [
-        ("network_mode: service:db", "network_mode", true),
-        ("pid: service:db", "pid", true),
+        ("network_mode: container:other", "network_mode", true),
+        ("pid: container:other", "pid", true),
         ("volumes_from: [db]", "volumes_from", true),
         ("volumes_from: ['container:db']", "volumes_from", true),
         ("x-schedule: [a]", "x-schedule", true),
@@ -201,8 +201,8 @@ fn what_a_cluster_cannot_honor_is_named_with_its_line() {
         ("x-allow-overlap: maybe", "x-allow-overlap", true),
         ("dns: [nowhere]", "dns", true),
         ("pid: other", "pid", true),
-        ("post_start: [{command: a}]", "post_start", true),
-        ("networks: {default: {ipv4_address: 10.0.0.5}}", "networks.default.ipv4_address", false),
+        ("x-schedule: {cron: '@daily', timeout: soon}", "x-schedule.timeout", true),
+        ("networks: {default: {ipv4_address: none}}", "networks.default.ipv4_address", false),
         ("security_opt: ['apparmor=strict']", "security_opt", true),
         ("cap_add: [FLYING]", "cap_add", true),
         ("volumes: [relative]", "volumes", true),
@@ -216,7 +216,7 @@ fn what_a_cluster_cannot_honor_is_named_with_its_line() {
         ("volumes: [{type: volume, target: /d, x-per-node: true}]", "volumes.x-per-node", false),
         ("ports: ['[::1]:53:53/udp']", "ports", false),
         ("ports: ['[fd00::1]:80:80']", "ports", false),
-        ("ports: [80]", "ports", false),
+        ("environment: {TRUSTED_PROXIES: 172.16.0.0/12}", "environment", false),
         ("logging: {driver: loki}", "logging.driver", false),
         ("logging: {driver: syslog, options: {syslog-address: 'tcp+tls://a'}}", "logging.driver", false),
     ] {

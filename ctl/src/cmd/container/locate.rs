@@ -1,7 +1,7 @@
 //! Finding the task that is meant: `web.1` names slot 1 of service web, wherever it runs. The command then goes to its
 //! node, through a controller.
 
-use proto::v1::{ListTasksRequest, Task, TaskState};
+use proto::v1::{ListServicesRequest, ListTasksRequest, Task, TaskState};
 use tonic::Code;
 
 use crate::context::Config;
@@ -42,15 +42,28 @@ fn meant(name: &str) -> Option<Meant> {
 /// When the cluster can't be asked, or knows the service but no container of such a task.
 pub(super) async fn task(global: &Global, name: &mut String) -> Result<Global, CommandError> {
     let mut global = global.clone();
-    let Some(meant) = meant(name).filter(|_| global.node.is_none() && global.agent_socket.is_none()) else {
+    if global.node.is_some() || global.agent_socket.is_some() {
         return Ok(global);
-    };
+    }
     let config = Config::known()?;
     let Ok(context) = config.select(global.context.as_deref()) else { return Ok(global) };
+    let has_host = context.agent.is_some() || context.ssh()?.is_some();
+    let meant = meant(name);
+    // A host knows the `container_name` of its tasks, and must not need a controller for its own containers.
+    if meant.is_none() && has_host {
+        return Ok(global);
+    }
     let Some(mut control) = crate::client::control_if_any(context, global.stale).await? else {
         return Ok(global);
     };
-    let has_host = context.agent.is_some() || context.ssh()?.is_some();
+    let meant = if let Some(meant) = meant {
+        meant
+    } else {
+        let mut services = control.list_services(ListServicesRequest::default()).await?.into_inner().services;
+        services.retain(|service| !name.is_empty() && service.container_name == *name);
+        let [only] = &services[..] else { return Ok(global) };
+        Meant::Slot(only.id.clone(), 1)
+    };
     let request = match &meant {
         Meant::Slot(service, _) => {
             ListTasksRequest { service: service.clone(), ..ListTasksRequest::default() }

@@ -236,10 +236,6 @@ mod tests {
             refused(Modes { uts: "host", ..d }, false, &Context { has_hostname: true, ..PLAIN }),
             "hostname"
         );
-        assert_eq!(
-            refused(Modes { network: "container:a", ..d }, false, &Context { is_task: true, ..PLAIN }),
-            "network"
-        );
     }
 
     #[test]

@@ -160,7 +160,7 @@ fn existing_data_is_never_filled_over() {
     assert_eq!(volume.content(), "row=1");
     volume
         .job()
-        .add_missing(&Archive::Bytes(archive(FIRST)), "gone/x".as_ref(), &volume.0.path().join("unpacking"))
+        .add_missing(&Archive::Bytes(archive(FIRST)), "gone/x".as_ref(), &volume.0.path().join("adding"))
         .unwrap();
     assert_eq!(volume.content(), "gone/x=1 row=1");
 }

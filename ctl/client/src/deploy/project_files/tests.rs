@@ -32,7 +32,7 @@ impl Checkout {
     }
 
     fn add_huge(&self, name: &str) {
-        fs::File::create(self.path(name)).unwrap().set_len(1 << 30).unwrap();
+        fs::File::create(self.path(name)).unwrap().set_len(3 << 30).unwrap();
     }
 
     fn run(&self, services: &str, deployed: &Deployed, local: &Local) -> Result<Deploy, String> {
@@ -56,6 +56,10 @@ impl Checkout {
 }
 
 impl Deploy {
+    fn repeats(&self, earlier: &Self) -> bool {
+        self.spec.services == earlier.spec.services && self.spec.files == earlier.spec.files
+    }
+
     fn live(&self) -> Deployed {
         Deployed::new(self.spec.services.iter().filter_map(|service| service.spec.clone()), [].into())
     }
@@ -115,16 +119,23 @@ fn shared_and_nested_folders_are_one_volume_and_the_next_deploy_is_the_same() {
     ];
     assert_eq!(first.mounts(), expected);
     assert!(first.outcome.warnings[0].starts_with("./data, ./state.db: writable"), "{:?}", first.outcome);
-    assert!(Checkout::with(&files).remote(services, Some(&first)).unwrap().spec == first.spec);
+    assert!(Checkout::with(&files).remote(services, Some(&first)).unwrap().repeats(&first));
 }
 
 #[test]
-fn a_missing_path_is_an_error_unless_it_is_a_folder_for_data() {
+fn a_missing_path_becomes_a_folder_unless_the_service_has_its_content() {
     let project = Checkout::with(&[]);
-    for mount in
-        ["'./init:/i:ro'", "'./app.conf:/a'", "'./Caddyfile:/a'", "{type: bind, source: ./d, target: /d}"]
+    let mounting = |mount: &str| format!("a: {{image: a, volumes: [{mount}]}}");
+    for mount in ["'./init:/i:ro'", "'./app.conf:/a'", "{type: bind, source: ./Caddyfile, target: /a}"] {
+        let warnings = project.remote(&mounting(mount), None).unwrap().outcome.warnings;
+        assert!(warnings[0].contains("missing, so mounted as an empty folder"), "{warnings:?}");
+    }
+    let config = mounting("'./app.conf:/a:ro'");
+    let deployed = Checkout::with(&["app.conf"]).remote(&config, None).unwrap();
+    let strict = mounting("{type: bind, source: ./d, target: /d, bind: {create_host_path: false}}");
+    for error in
+        [project.remote(&config, Some(&deployed)).unwrap_err(), project.remote(&strict, None).unwrap_err()]
     {
-        let error = project.remote(&format!("a: {{image: a, volumes: [{mount}]}}"), None).unwrap_err();
         assert!(error.starts_with("compose.yaml:2: ./") && error.ends_with("does not exist"), "{error}");
     }
     let shared = project.remote("a: {image: a, volumes: ['./conf.d:/r:ro', './conf.d:/w']}", None).unwrap();
@@ -158,7 +169,7 @@ fn a_volume_stays_when_folders_are_added_renamed_or_too_large() {
     let services = "backup: {image: a, volumes: ['./data:/all']}, db: {image: a, volumes: ['./data/db:/db']}";
     let outer = project.remote(services, Some(&first)).unwrap();
     assert_eq!(outer.mounts(), ["/all=shop_data[]+", "/all/db=shop_data-db[]+", "/db=shop_data-db[]+"]);
-    assert!(project.remote(services, Some(&outer)).unwrap().spec == outer.spec);
+    assert!(project.remote(services, Some(&outer)).unwrap().repeats(&outer));
     let renamed = project.remote("db: {image: a, volumes: ['./pg:/db']}", Some(&first)).unwrap();
     assert_eq!(renamed.mounts(), ["/db=shop_data-db[]"]);
     assert!(renamed.outcome.warnings[0].contains("the volume that the mount had before"));
