@@ -85,7 +85,8 @@ fn a_name_server_at_a_fixed_address_answers_a_service_on_another_node() {
             "services:
   resolver:
     <<: *web
-    command: [sh, -c, 'echo nas.example 192.0.2.9 >/zone; exec busybox dnsd -c /zone']
+    command: [sh, -c, 'ln -s /usr/lib* /; exec /usr/sbin/dnsmasq -d -R -u root --host-record=nas.example,192.0.2.9']
+    volumes: ['/usr:/usr:ro']
     networks: {default: {ipv4_address: 172.29.7.53}}
     deploy: {placement: {constraints: [node.hostname==n0]}}
   client: {<<: *web, dns: 172.29.7.53, deploy: {placement: {constraints: [node.hostname==n1]}}}

@@ -63,7 +63,10 @@ fn a_followed_tag_costs_no_pulls_while_it_waits_and_outlasts_its_login() {
         assert_eq!(pulls_in_three_looks(), "");
         shell.run(&format!("cosign sign {BUNDLE} --key ours.key $UP/app:main"));
         shell.until("ctl exec app.1 cat /version", "v2");
-        shell.fails("touch busy; ctl image verify localhost:5001/app:main", "rate limit");
+        shell.fails(
+            "touch busy; image v3 $UP/app:main; ctl image verify localhost:5001/app:main",
+            "rate limit",
+        );
     });
 }
 

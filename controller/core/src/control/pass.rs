@@ -106,7 +106,12 @@ impl Pass {
         // Services with tasks on a node that just went down, or on a volume that moves, are touched in the draft.
         let mut services = services;
         services.extend(draft.state.services_touched_since(state.version()));
-        services.extend(crate::colocation::affected(&draft.state, &services));
+        let colocated = crate::colocation::affected(&draft.state, &services);
+        if !colocated.is_empty() {
+            // A task may wait for another of its group to start, which frees no room.
+            self.scheduled = None;
+        }
+        services.extend(colocated);
         for service in &services {
             self.reconcile(&mut draft, service, now, ids);
         }
