@@ -13,11 +13,11 @@ pub(crate) async fn first_accepted<T, F: Future<Output = Result<T, PullError>>>(
         Err(refusal @ PullError::Denied { .. }) if of_service != Some(Credentials::ANONYMOUS) => refusal,
         outcome => return Ok((outcome?, of_service)),
     };
-    for login in [None, Some(Credentials::ANONYMOUS)] {
-        if login != of_service
-            && let Ok(answer) = Box::pin(ask(login.clone())).await
-        {
-            return Ok((answer, login));
+    for login in [None, Some(Credentials::ANONYMOUS)].into_iter().filter(|login| *login != of_service) {
+        match Box::pin(ask(login.clone())).await {
+            Ok(answer) => return Ok((answer, login)),
+            Err(limited @ PullError::RateLimited { .. }) => return Err(limited),
+            Err(_) => {}
         }
     }
     Err(refusal)

@@ -210,10 +210,16 @@ impl Directory {
         if let Some(found) = networks().find_map(|records| records.find(subject)) {
             return found;
         }
+        // This host asks for the container, and only containers reach a virtual IP.
+        let reachable = container.resolvers.iter().flat_map(|resolver| {
+            networks()
+                .find_map(|records| records.tasks_behind(*resolver))
+                .unwrap_or(std::slice::from_ref(resolver))
+        });
         Found::Elsewhere(match networks().all(Records::is_internal) {
             true => Servers::Nobody,
             false if container.resolvers.is_empty() => Servers::Host,
-            false => Servers::These(Arc::clone(&container.resolvers)),
+            false => Servers::These(reachable.copied().collect()),
         })
     }
 

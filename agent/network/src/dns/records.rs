@@ -126,6 +126,14 @@ impl Records {
         }
     }
 
+    /// The addresses of a service's tasks, if this is its virtual IP.
+    pub(super) fn tasks_behind(&self, address: IpAddr) -> Option<&[IpAddr]> {
+        self.holders.get(&address)?.iter().find_map(|holder| {
+            let entries = self.names.get(&format!("tasks.{}", holder.name))?;
+            entries.iter().find(|(owner, _)| *owner == holder.owner).map(|(_, tasks)| &**tasks)
+        })
+    }
+
     /// `web` of `web.front` when this network is `front`.
     fn without_network<'a>(&self, name: &'a str) -> Option<&'a str> {
         name.strip_suffix(self.zone.name.as_str())?.strip_suffix('.')
