@@ -206,8 +206,11 @@ fn check_replicas<'a>(report: &mut Report<'a>, service: &'a Service, replicas: &
         report.stranded.entry(node).or_default().insert(name);
     }
     let wanted = replicas.wanted();
+    // A sidecar rests with the service whose namespaces it joins, when that sleeps or is scaled to 0.
+    let mut owners = service.spec.options.joined_services().filter_map(|owner| state.service_by_name(owner));
+    let rests = owners.any(|owner| owner.spec.replicas == 0);
     report.add(Finding {
-        severity: critical_if(running == 0),
+        severity: if rests { Severity::Info } else { critical_if(running == 0) },
         summary: format!("service {name} runs {running} of {wanted} replicas: {}", first.obstacle(state)),
         command: format!("ctl service explain {name}"),
         is_symptom: missing.iter().all(|slot| slot.stranded(state).is_some()),

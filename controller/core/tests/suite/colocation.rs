@@ -89,6 +89,17 @@ fn a_task_in_the_namespace_of_another_is_replaced_with_it() {
 }
 
 #[test]
+fn a_sidecar_rests_while_its_owner_has_no_replicas() {
+    let (mut cluster, _) = deploy(vec![sidecar("app", "vpn"), mounting("vpn", 1, &[])], &[]);
+    cluster.update("vpn", |spec| spec.replicas = 0);
+    cluster.settle();
+    assert_eq!(crate::health::found(&cluster), ["info replicas app"]);
+    cluster.update("vpn", |spec| spec.replicas = 1);
+    cluster.settle();
+    common_node(&cluster);
+}
+
+#[test]
 fn a_tie_follows_the_data_and_only_a_namespace_is_refused_for_it() {
     let specs = vec![
         mounting("proxy", 1, &[SOCKET]),
