@@ -94,7 +94,7 @@ pub struct Archive<R> {
     /// Where in its file the next of that belongs, and how much of it; then what follows.
     part: Part,
     parts: std::vec::IntoIter<Part>,
-    /// Whether an entry so far had PAX records.
+    /// Whether there has been a PAX header, of an entry or a global one.
     is_pax: bool,
 }
 
@@ -130,7 +130,7 @@ impl<R: BufRead> Archive<R> {
             match header.kind {
                 b'x' | b'g' | b'L' | b'K' => {
                     let data = self.read_extension(header.size)?;
-                    self.is_pax |= header.kind == b'x';
+                    self.is_pax |= matches!(header.kind, b'x' | b'g');
                     pending.take(header.kind, data).map_err(|reason| self.malformed(reason))?;
                 }
                 kind => {

@@ -314,6 +314,14 @@ fn archives_that_misled_another_program_are_refused() {
                 raw.bytes()
             }],
         ),
+        (
+            "libarchive: a hard link with a size, behind a global header",
+            vec![gnu(b'g', b"13 comment=a\n"), file("a", b""), {
+                let mut raw = Raw::new(b'1', b"b").link(b"a");
+                raw.put(124, b"00000001000\0");
+                raw.bytes()
+            }],
+        ),
         ("libarchive: a real size", vec![pax(&[("SCHILY.realsize", "1")]), file("a", b"data")]),
         ("libarchive: other numbers of a device", vec![pax(&[("SCHILY.devmajor", "8")]), device()]),
         ("libarchive: a long target without a short one", vec![gnu(b'K', b"b\0"), link(b'2', "a", "")]),
