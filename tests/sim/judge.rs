@@ -227,7 +227,10 @@ impl Judge {
                 && !service.update.state.is_active()
                 && task.slot <= service.spec.replicas
         });
-        is_away && is_as_asked && task.state == TaskState::Running && now.since(light) < SOON
+        let mut volumes =
+            task.spec.options.mounts.iter().filter_map(|mount| state.cluster_volume(&mount.source));
+        let fails_over = volumes.any(|volume| volume.fence.is_some());
+        is_away && is_as_asked && !fails_over && task.state == TaskState::Running && now.since(light) < SOON
     }
 
     /// A controller has taken a snapshot instead of entries.
