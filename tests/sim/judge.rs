@@ -195,6 +195,12 @@ impl Judge {
                     let what = format!("task {task} is placed on {node}");
                     return Err(Broken::new("a node with a full disk gets no more tasks", what));
                 }
+                Change::Create { task, service, .. }
+                    if state.service(service).is_some_and(|service| plan.at < service.updated_at) =>
+                {
+                    let what = format!("task {task} is created at {}", plan.at);
+                    return Err(Broken::new("no new task is older than its service's last change", what));
+                }
                 Change::Desire { task, desired: Desired::Shutdown } if self.is_awaited(state, task, now) => {
                     let what = format!("task {task} is replaced");
                     return Err(Broken::new(

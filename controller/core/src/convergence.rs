@@ -120,7 +120,11 @@ impl<'a> Change<'a> {
     }
 
     fn is_new(&self, task: &Task) -> bool {
-        task.created_at >= self.since
+        // A task that was planned just before the change gets the new revision. Only jobs never reuse a revision's number.
+        let is_of_new_run = self.service.spec.mode.is_job()
+            && self.service.revised_at >= self.since
+            && task.spec_version == self.service.spec_version;
+        task.created_at >= self.since || is_of_new_run
     }
 
     fn is_running(&self, task: &Task) -> bool {

@@ -163,6 +163,8 @@ impl State {
 
     pub(crate) fn put_service(&mut self, mut service: Service) {
         service.version += 1;
+        // Tasks count for a change only if they are not older than it, and another clock has timed the change.
+        self.time = self.time.max(service.updated_at);
         let had_routes = self.index.routed.contains(&service.id);
         if had_routes || !service.spec.routes.is_empty() {
             // Assignments name the ports that routes lead to.

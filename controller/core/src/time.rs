@@ -48,8 +48,8 @@ impl Clock {
         let running = u64::try_from(running.as_millis()).unwrap_or(u64::MAX);
         let passed = running.saturating_sub(self.counted);
         self.counted = running;
-        let goes_on = self.now.max(known).0.saturating_add(passed - passed / 8);
-        self.now = Timestamp(goes_on).max(wall);
+        let goes_on = self.now.0.saturating_add(passed - passed / 8);
+        self.now = Timestamp(goes_on).max(known).max(wall);
         self.now
     }
 }
@@ -78,6 +78,14 @@ mod tests {
         let later = clock.read(Timestamp(0), seconds(9), Timestamp(0));
         assert_eq!(later, hour.plus(seconds(7)));
         assert_eq!(clock.read(hour.plus(seconds(60)), seconds(10), Timestamp(0)), hour.plus(seconds(60)));
+    }
+
+    #[test]
+    fn a_time_that_was_written_between_two_readings_does_not_put_the_clock_ahead() {
+        let mut clock = Clock::default();
+        clock.read(Timestamp(1_000), Duration::ZERO, Timestamp(0));
+        let wall = Timestamp(1_250);
+        assert_eq!(clock.read(wall, Duration::from_millis(250), Timestamp(1_240)), wall);
     }
 
     #[test]

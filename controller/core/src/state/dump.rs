@@ -185,6 +185,7 @@ impl TryFrom<Dump> for State {
                 Arc::make_mut(&mut service).template = Arc::clone(template);
             }
             state.index.service_added(&service, dump.version);
+            state.time = state.time.max(service.updated_at);
             state.services.insert_mut(service.id, service);
         }
         for mut task in dump.tasks {

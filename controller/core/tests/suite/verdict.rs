@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use controller_core::{
-    Command, Convergence, Mode, NodeDescription, RestartCondition, ServiceSpec, Timestamp, convergence,
-    has_worked,
+    Clock, Command, Convergence, Input, Mode, NodeDescription, RestartCondition, ServiceSpec, State,
+    Timestamp, convergence, has_worked,
 };
 
 use crate::{
@@ -173,4 +173,40 @@ fn a_service_has_worked_once_a_task_ran_for_some_seconds() {
     assert!(!has_worked(&cluster.state, &id, cluster.now));
     cluster.run(Duration::from_secs(5));
     assert!(has_worked(&cluster.state, &id, cluster.now));
+}
+
+#[test]
+fn a_failure_counts_although_the_change_was_timed_by_a_clock_that_is_ahead() {
+    for is_restored in [false, true] {
+        let mut cluster = cluster();
+        let mut once = of("crash", 0);
+        once.restart.condition = RestartCondition::Never;
+        cluster.create(once);
+        let wall = cluster.now;
+        let since = wall.plus(Duration::from_secs(60));
+        cluster.now = since;
+        cluster.update("web", |spec| spec.replicas = 1);
+        let restored: State = serde_json::from_str(&serde_json::to_string(&cluster.state).unwrap()).unwrap();
+        let known = if is_restored { restored.time() } else { cluster.state.time() };
+        cluster.now = Clock::default().read(wall, Duration::ZERO, known);
+        assert!(failure(&mut cluster, since).contains("code 1"));
+    }
+}
+
+/// A task gets the time of its plan, but the revision that is current when the plan is applied.
+#[test]
+fn a_failure_of_a_job_counts_although_its_task_was_planned_before_the_change() {
+    let mut cluster = cluster();
+    let mut job = ServiceSpec { mode: Mode::ReplicatedJob, ..of("once", 1) };
+    job.restart.condition = RestartCondition::Never;
+    cluster.create(job);
+    let planned = cluster.control.step(&cluster.state, Input::Changed, cluster.now, &mut cluster.ids);
+    cluster.now = cluster.now.plus(Duration::from_millis(5));
+    let since = cluster.now;
+    cluster.update("web", |spec| spec.container.image = "crash".into());
+    for plan in &planned {
+        cluster.must(plan);
+    }
+    assert_eq!(cluster.state.tasks_of_service(&cluster.service("web").id).count(), 1);
+    assert!(failure(&mut cluster, since).contains("code 1"));
 }
