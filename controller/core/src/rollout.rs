@@ -84,7 +84,7 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
         let is_read = now.since(rollout.stepped_at) >= LOG_GRACE;
         return Some(if is_read { Next::Remove(removals) } else { Next::Wait(String::new()) });
     }
-    let verdicts = verdicts(state, rollout, content, now);
+    let verdicts = verdicts(state, stack, rollout, content, now);
     let failure = |(name, verdict): (&&str, &Convergence)| match verdict {
         Convergence::Failed { reason, .. } => Some(format!("service {name}: {reason}")),
         _ => None,
@@ -190,6 +190,7 @@ pub fn removals(state: &State, stack: &str, content: &StackContent, at: Timestam
 /// fits, fails once nothing has moved for its progress timeout.
 fn verdicts<'a>(
     state: &State,
+    stack: &Stack,
     rollout: &'a Rollout,
     content: &StackContent,
     now: Timestamp,
@@ -203,10 +204,9 @@ fn verdicts<'a>(
             return failed("it was removed during the deploy".to_owned());
         };
         let timeout = service.spec.update.progress();
-        let verdict = match convergence(state, service, since, now) {
-            Convergence::Failed { reason, .. }
-                if first_start::may_recover(state, rollout, service, since) =>
-            {
+        let judged_since = first_start::judged_since(state, stack, service, since);
+        let verdict = match convergence(state, service, judged_since, now) {
+            Convergence::Failed { reason, .. } if first_start::may_recover(state, stack, service, since) => {
                 Convergence::Waiting { message: format!("restarting: {reason}"), until: None }
             }
             verdict => verdict,

@@ -152,6 +152,9 @@ fn stack_step(state: &State, name: &str, step: &StackStep) -> Option<Record> {
             record("rollback", &format!("is undoing revision {number}")).warning(&last.message)
         }
         (StackState::RolledBack, _) => record("rolled-back", "was rolled back"),
+        (StackState::Failed, _) if matches!(step, StackStep::Fail { .. }) => {
+            record("fail", "failed its first deploy").critical(&last.message)
+        }
         (StackState::Failed, _) => record("fail", "could not be rolled back").critical(&last.message),
     })
 }

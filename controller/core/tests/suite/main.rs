@@ -12,6 +12,7 @@ mod controllers;
 mod convergence;
 mod fabric;
 mod files;
+mod first_deploy;
 mod health;
 mod images;
 mod jobs;

@@ -11,19 +11,19 @@ use controller_core::{
 use crate::agent::Behaviour;
 use crate::cluster::{Cluster, spec};
 
-fn service(name: &str, after: &[&str]) -> StackService {
+pub(crate) fn service(name: &str, after: &[&str]) -> StackService {
     let mut spec = spec(name, 1, 0);
     spec.labels.insert(STACK_LABEL.into(), "app".into());
     let dependency = |name: &&str| Dependency { service: (*name).into(), ..Dependency::default() };
     StackService { spec, depends_on: after.iter().map(dependency).collect(), ..StackService::default() }
 }
 
-fn change(cluster: &Cluster, step: StackStep, commands: Vec<Command>) -> Command {
+pub(crate) fn change(cluster: &Cluster, step: StackStep, commands: Vec<Command>) -> Command {
     let version = cluster.state.stack("app").map_or(0, |stack| stack.version);
     Command::ChangeStack { name: "app".into(), version, step, commands, at: cluster.now }
 }
 
-fn begin(services: Vec<StackService>) -> StackStep {
+pub(crate) fn begin(services: Vec<StackService>) -> StackStep {
     let pending = services.iter().map(|service| service.spec.name.clone()).collect();
     let content = Arc::new(StackContent { services, ..StackContent::default() });
     let revision = Box::new(StackRevision { content, ..StackRevision::default() });

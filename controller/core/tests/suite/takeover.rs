@@ -60,7 +60,7 @@ fn a_task_that_was_to_start_first_waits_for_a_volume_that_has_become_known_since
     assert_eq!(running.next().unwrap().spec.container.image, "with-volume:2");
 }
 
-struct Anonymous<'a>(&'a mut Ids);
+pub(crate) struct Anonymous<'a>(pub(crate) &'a mut Ids);
 
 impl Deployer for Anonymous<'_> {
     type Error = Refusal;
