@@ -127,12 +127,24 @@ pub struct ServiceRow {
     version: u64,
 }
 
+/// A service's networks, or its network mode where it is on none of the cluster's.
+fn networks(spec: &v1::ServiceSpec) -> Vec<String> {
+    let namespaces =
+        spec.options.as_ref().and_then(|options| options.isolation.as_ref()?.namespaces.as_ref());
+    match namespaces.map_or("", |namespaces| &namespaces.network) {
+        _ if !spec.networks.is_empty() => spec.networks.iter().map(|on| on.network.clone()).collect(),
+        "" | "bridge" => vec!["ingress".to_owned()],
+        mode => vec![mode.to_owned()],
+    }
+}
+
 impl From<&v1::Service> for ServiceRow {
     fn from(service: &v1::Service) -> Self {
         let spec = service.spec.clone().unwrap_or_default();
         let update = service.update_status.clone().unwrap_or_default();
         let mode = spec.endpoint_mode();
         let wanted_by = spec.mode();
+        let networks = networks(&spec);
         Self {
             id: service.id.clone(),
             name: spec.name,
@@ -148,10 +160,7 @@ impl From<&v1::Service> for ServiceRow {
             completed: service.completed,
             image: short_image(&spec.container.unwrap_or_default().image),
             ports: ports(&spec.ports),
-            networks: match spec.networks.as_slice() {
-                [] => vec!["ingress".to_owned()],
-                named => named.iter().map(|network| network.network.clone()).collect(),
-            },
+            networks,
             endpoint_mode: match mode {
                 v1::service_spec::EndpointMode::Vip => "vip",
                 v1::service_spec::EndpointMode::Dnsrr => "dnsrr",

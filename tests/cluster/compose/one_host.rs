@@ -65,6 +65,8 @@ volumes: {{run: {{driver_opts: {{type: tmpfs, device: tmpfs}}}}}}")
         };
         app.deploy_as("app", &file("one"));
         check("one", "deployed");
+        let listed = app.ctl("service ls");
+        assert!(listed.contains("container:app_vpn") && !listed.contains("ingress"), "{listed}");
         programs::output(&mut app.command("exec app_vpn.1 killall httpd"));
         check("one", "crashed");
         app.deploy_as("app", &file("two"));
