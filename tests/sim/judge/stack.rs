@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use controller_core::{
-    Change, Command, Desired, STACK_LABEL, ServiceSpec, StackState, StackStep, State, Task, apply,
+    Change, Command, Desired, STACK_LABEL, ServiceSpec, StackState, StackStep, State, Task, UpdateState,
+    apply,
 };
 
 use crate::people::stack::{ROLE_LABEL, WITH_VOLUME, describe, volume_name};
@@ -22,6 +23,8 @@ pub(crate) struct Stacks {
     deploys: BTreeMap<String, Deploy>,
     /// The services with which each other stack was left.
     ended: BTreeMap<String, Specs>,
+    /// Services that a failed first deploy has left in a rolling update, with their stacks.
+    updating: BTreeMap<String, String>,
     /// Tasks that clients could reach at some time.
     served: BTreeSet<String>,
     /// How often each thing that is judged has happened.
@@ -45,10 +48,15 @@ impl Stacks {
                 self.served.extend(serving.map(|task| task.id.to_string()));
                 Ok(())
             }
+            Command::Plan(_) => {
+                self.follow_updates(after);
+                Ok(())
+            }
             Command::ChangeStack { name, step, .. } if before.version() != after.version() => match step {
                 StackStep::Begin { revision, .. } => {
                     let asked = by_name(revision.content.services.iter().map(|service| &service.spec));
                     self.ended.remove(name);
+                    self.updating.retain(|_, stack| stack != name);
                     self.deploys.insert(name.clone(), Deploy { before: live(before, name), asked });
                     Ok(())
                 }
@@ -70,7 +78,23 @@ impl Stacks {
         }
         self.count("first deploys left running");
         self.ended.insert(name.to_owned(), live(after, name));
+        let updating =
+            after.services_of_stack(name).filter(|service| service.update.state == UpdateState::Updating);
+        self.updating.extend(updating.map(|service| (service.spec.name.clone(), name.to_owned())));
         Ok(())
+    }
+
+    /// An update that outlasts its deploy may still fail, and rolls back as its own policy says.
+    fn follow_updates(&mut self, state: &State) {
+        self.updating.retain(|name, stack| {
+            let Some(service) = state.service_by_name(name) else { return false };
+            if matches!(service.update.state, UpdateState::RollingBack | UpdateState::RolledBack)
+                && let Some(specs) = self.ended.get_mut(stack)
+            {
+                specs.insert(name.clone(), service.spec.clone());
+            }
+            service.update.state == UpdateState::Updating
+        });
     }
 
     fn finished(&mut self, state: &State, name: &str) -> Result<(), Broken> {
