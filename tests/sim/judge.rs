@@ -236,7 +236,19 @@ impl Judge {
         let mut volumes =
             task.spec.options.mounts.iter().filter_map(|mount| state.cluster_volume(&mount.source));
         let fails_over = volumes.any(|volume| volume.fence.is_some());
-        is_away && is_as_asked && !fails_over && task.state == TaskState::Running && now.since(light) < SOON
+        let group = service.map(|service| &service.spec.affinity.group).filter(|group| !group.is_empty());
+        let members = state
+            .services()
+            .filter(|other| Some(&other.spec.affinity.group) == group && other.id != task.service);
+        let mut colocated = members.flat_map(|member| state.tasks_of_service(&member.id));
+        let group_has_left =
+            colocated.any(|other| other.is_wanted() && other.node.is_some() && !state.is_lost(other));
+        is_away
+            && is_as_asked
+            && !fails_over
+            && !group_has_left
+            && task.state == TaskState::Running
+            && now.since(light) < SOON
     }
 
     /// A controller has taken a snapshot instead of entries.
