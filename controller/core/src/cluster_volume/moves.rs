@@ -146,13 +146,14 @@ pub(super) fn drain(
             );
             continue;
         }
-        // A stack's record stays new until a task uses the volume, also if a move has created it by now.
-        let is_new = |name: &String| {
-            state.cluster_volume(name).is_none()
-                && state.volumes().any(|record| record.name == *name && record.is_new)
+        // A task may be about to create a stack's new volume. Once none is left, the move creates it.
+        let is_being_created = |name: &String| {
+            let records = state.volumes().filter(|record| record.name == *name && record.is_new);
+            let mut tasks = records.flat_map(|record| volume::tasks_with(state, record));
+            state.cluster_volume(name).is_none() && tasks.any(|task| task.holds_resources())
         };
         if volumes().any(|volume| volume.moving.is_some() || volume.fence.is_some() || volume.is_new())
-            || group.names.iter().any(is_new)
+            || group.names.iter().any(is_being_created)
         {
             continue;
         }

@@ -137,8 +137,10 @@ pub(super) fn begin(
     let stays = running().filter(may_stay).max_by_key(|task| state.rank(task)).map(|task| task.id);
     let surplus = running().filter(|task| Some(task.id) != stays);
     outcome.changes.extend(surplus.map(|task| desire(task, Desired::Shutdown)));
+    // One that still waits for its node would be placed together with the new one.
     let shares_data = slot.tasks().any(|old| {
-        old.holds_resources() && volume::overlap(state, service.template_of(number), number, old).is_some()
+        (old.holds_resources() || old.is_unplaced())
+            && volume::overlap(state, service.template_of(number), number, old).is_some()
     });
     let desired = match policy.order {
         Order::StartFirst if !shares_data => Desired::Running,

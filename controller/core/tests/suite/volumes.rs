@@ -4,8 +4,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use container_spec::{mount, task::TaskOptions};
 use controller_core::{
-    Availability, Command, DISK_FULL, Desired, NodeDescription, Order, Refusal, Release, STACK_LABEL,
-    ServiceSpec, StackStep, Task, TaskState, UpdateState, cluster_volume, explain::explain, fabric::fabric,
+    Availability, Command, DISK_FULL, Desired, GENERATION, NodeDescription, Order, Refusal, Release,
+    STACK_LABEL, ServiceSpec, StackStep, Task, TaskState, UpdateState, Volume, cluster_volume,
+    explain::explain, fabric::fabric,
 };
 
 use crate::agent::Behaviour;
@@ -85,6 +86,12 @@ pub(crate) fn crash(cluster: &mut Cluster, service: &str) {
 }
 
 pub(crate) fn set(cluster: &mut Cluster, node: &str, availability: Availability) {
+    request(cluster, node, availability);
+    cluster.settle();
+}
+
+/// Changes a node's availability, and leaves the cluster no time to follow.
+fn request(cluster: &mut Cluster, node: &str, availability: Availability) {
     let id = cluster.node(node).id;
     cluster.must(&Command::UpdateNode {
         id,
@@ -92,7 +99,6 @@ pub(crate) fn set(cluster: &mut Cluster, node: &str, availability: Availability)
         labels: [].into(),
         at: cluster.now,
     });
-    cluster.settle();
 }
 
 /// Lets time pass, and answers the most tasks that were started or running at once.
@@ -256,6 +262,44 @@ fn start_first_overlaps_on_a_volume_only_when_that_is_allowed() {
         assert_eq!(most_at_once(&mut cluster), expected, "{:?}", cluster.service("db").spec);
         assert_eq!(cluster.service("db").update.state, UpdateState::Completed);
     }
+}
+
+#[test]
+fn start_first_does_not_overlap_with_a_task_that_still_waits_for_its_node() {
+    let mut db = mounting("db", 1, &["src=db,dst=/d"]);
+    db.update.order = Order::StartFirst;
+    let mut cluster = deployed([db]);
+    let home = nodes(&cluster, "db").remove(0);
+    set(&mut cluster, &home, Availability::Drain);
+    cluster.update("db", |spec| spec.force += 1);
+    request(&mut cluster, &home, Availability::Active);
+    cluster.turn();
+    assert_eq!(wanted(&cluster, "db").iter().filter(|task| task.desired == Desired::Running).count(), 1);
+    assert_eq!(most_at_once(&mut cluster), 1);
+    assert_eq!(cluster.service("db").update.state, UpdateState::Completed);
+}
+
+/// Such a record is left when a drain stops the first task while that is pulling its image.
+#[test]
+fn a_drain_moves_a_volume_that_no_task_has_created() {
+    let description =
+        NodeDescription { capacity: NODE, agent_generation: GENERATION, ..NodeDescription::default() };
+    let mut cluster = Cluster::empty();
+    let [from, to] = ["n1", "n2"].map(|name| cluster.join_with(name, description.clone()));
+    manage(&mut cluster);
+    set(&mut cluster, "n1", Availability::Drain);
+    let record = Volume {
+        stack: "app".into(),
+        name: "db".into(),
+        nodes: [(from, "n1".into())].into(),
+        epoch: 1,
+        slot: None,
+        is_new: true,
+    };
+    cluster.must(&Command::LocateVolumes { volumes: vec![record] });
+    cluster.create(mounting("db", 1, &["src=db,dst=/d"]));
+    cluster.run(Duration::from_secs(1));
+    assert_eq!(cluster.state.cluster_volume("db").unwrap().moving.as_ref().unwrap().to, to);
 }
 
 #[test]
