@@ -1,12 +1,13 @@
 //! Compiles the .proto files in Rust (protox), so that a build needs no `protoc`.
 
-const FILES: [&str; 39] = [
+const FILES: [&str; 40] = [
     "alert",
     "backup",
     "build",
     "catalog",
     "cluster_registry",
     "cluster_volume",
+    "connectivity",
     "container",
     "control",
     "controllers",
@@ -82,6 +83,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(previous)
         .skip_debug(secrets.into_iter().chain([keys, passphrase, receiver]))
         .skip_debug(tokens.map(|name| format!(".roadstead.v1.{name}")))
+        .bytes(".roadstead.v1.RelayedBytes")
         .bytes(layer)
         .bytes(".roadstead.v1.TransferData")
         .bytes(".roadstead.v1.RsyncRequest")

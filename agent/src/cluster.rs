@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use proto::v1::node_link_server::NodeLinkServer;
 use proto::v1::peer_server::PeerServer;
 use proto::v1::transfer_server::TransferServer;
 use tokio::net::TcpListener;
@@ -20,6 +21,7 @@ use crate::floating::Floating;
 use crate::identity::again::Again;
 use crate::identity::store::Store;
 use crate::identity::{Identity, join, renew};
+use crate::peer::link::LinkApi;
 use crate::peer::share::Share;
 use crate::peer::{Channels, Neighbours};
 use crate::registry::Registry;
@@ -86,6 +88,8 @@ impl Cluster {
         }
         self.api.volumes.join(current.clone());
         services = services.add_service(TransferServer::new(self.api.volumes.clone()));
+        services = services.add_service(NodeLinkServer::new(LinkApi(self.link.clone())));
+        self.fabric.set_api(self.config.listen);
         let told = Arc::new(Notify::new());
         let floating = Floating::default();
         services = services.add_service(floating.service(current.clone()));
@@ -117,7 +121,7 @@ impl Cluster {
         ));
         let router = Box::pin(duties.router.clone().supervise(
             self.config.clone(),
-            self.fabric.publisher().clone(),
+            self.fabric.clone(),
             self.api.link.clone(),
             self.api.shutdown.clone(),
         ));
@@ -173,12 +177,12 @@ impl Cluster {
         let ports = [controller, self.controller_port, Some(self.config.listen.port())];
         let ports: Vec<u16> = ports.into_iter().flatten().collect();
         let network = self.api.engine.host_network();
-        if let Err(error) = network.filter(move |filter| filter.set_control_ports(&ports)).await {
-            warn!(
-                error = crate::error::describe(&error),
-                "containers can reach the cluster's ports on this host"
-            );
-        }
+        let closed = network.filter(move |filter| filter.set_control_ports(&ports)).await;
+        agent_engine::problems::track(
+            "control ports",
+            "containers can reach the cluster's ports on this host",
+            &closed,
+        );
     }
 
     /// The known identity, or a new one; none if there is no cluster to join or

@@ -117,6 +117,7 @@ pub async fn run(config: Config) -> Result<(), Failure> {
 async fn until_told(mut config: Config) -> Result<(), Failure> {
     let files = Files::new(&config);
     files.drop_stale_join(&mut config);
+    files.follow_host().await;
     let store = Store::new(&config.data_dir);
     let in_cluster = config.join.is_some() || store.exists();
     // Held until the last container has ended, where those are to end.

@@ -4,16 +4,16 @@
 //! Additions go from the kernel's routes up to the names, removals the other way: no name or port leads to a task that
 //! cannot be reached.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agent_engine::Engine;
 use agent_engine::dns::Directory;
-use agent_engine::network::NetworkError;
-use agent_engine::network::tunnel::PrivateKey;
+use agent_engine::network::tunnel::{PrivateKey, process::Launcher};
+use agent_engine::network::{NetworkError, UnderlayRules};
+use agent_engine::{Engine, problems};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
@@ -24,6 +24,7 @@ use crate::publish::Publisher;
 mod demand;
 mod draining;
 mod known;
+mod paths;
 mod saved;
 
 use draining::Draining;
@@ -32,8 +33,11 @@ use saved::Record;
 
 /// Where it is kept, in the agent's data directory.
 const FILE: &str = "fabric";
-/// Where the key for encrypted networks is kept, in the directory of the node's identity.
+/// Where the key for WireGuard is kept, in the directory of the node's identity.
 const KEY: &str = "tunnel.key";
+/// Where the process `agent tunnel` listens, in the run directory.
+const TUNNEL_SOCKET: &str = "tunnel.sock";
+const SUBJECT: &str = "networks";
 /// Between two attempts to configure the host after the kernel refused, or lost its answer.
 const RETRY: Duration = Duration::from_secs(5);
 
@@ -51,12 +55,20 @@ struct Inner {
     names: Directory,
     publisher: Publisher,
     file: PathBuf,
-    /// The node's for encrypted networks; made when it is first needed.
+    /// The node's for WireGuard; made when it is first needed.
     key: PathBuf,
     /// Held while the host is changed.
     state: tokio::sync::Mutex<State>,
     /// See [`Known::asleep`].
     asleep: watch::Sender<BTreeMap<IpAddr, String>>,
+    launcher: Launcher,
+    /// By number.
+    node_ids: parking_lot::Mutex<BTreeMap<u16, String>>,
+    distances: watch::Sender<()>,
+    /// Where this node last reached a controller.
+    controller: parking_lot::Mutex<Option<IpAddr>>,
+    /// Where its API listens.
+    api: parking_lot::Mutex<SocketAddr>,
 }
 
 #[derive(Debug, Default)]
@@ -72,6 +84,8 @@ struct State {
     is_retry_due: bool,
     /// Bytes of changes that may be appended to the file before it is written anew.
     file_room: usize,
+    /// The numbers of the nodes to which no path works.
+    unreachable: BTreeSet<u16>,
 }
 
 impl Fabric {
@@ -90,8 +104,18 @@ impl Fabric {
             key,
             state: tokio::sync::Mutex::default(),
             asleep: watch::Sender::default(),
+            launcher: Launcher {
+                // Now: once the file has been replaced, the kernel names it differently.
+                program: std::env::current_exe().unwrap_or_default(),
+                socket: config.run_dir.join(TUNNEL_SOCKET),
+            },
+            node_ids: Default::default(),
+            distances: watch::Sender::default(),
+            controller: Default::default(),
+            api: config.listen.into(),
         };
         let fabric = Self { inner: Arc::new(inner) };
+        tokio::spawn(paths::avoid_broken(Arc::downgrade(&fabric.inner), fabric.connectivity()));
         if let Some((Record { node_id, port, .. }, known)) = Record::read(&fabric.inner.file).await {
             let mut state = fabric.inner.state.lock().await;
             state.own = node_id;
@@ -148,11 +172,22 @@ impl Fabric {
         self.inner.state.lock().await.port = port;
     }
 
+    /// Where this node's API listens, from the next whole message on.
+    pub fn set_api(&self, address: SocketAddr) {
+        *self.inner.api.lock() = address;
+    }
+
+    /// Where this node reaches a controller, from the next whole message on.
+    pub fn set_controller(&self, address: IpAddr) {
+        *self.inner.controller.lock() = Some(address).filter(|address| !address.is_loopback());
+    }
+
     /// Takes the cluster's networks off this host, with their interfaces.
     pub async fn close(&self) {
         self.tell("", None, true).await;
         let mut state = self.inner.state.lock().await;
         *state = State::default();
+        problems::clear(SUBJECT);
         if let Err(error) = self.inner.engine.host_network().overlay().remove().await {
             warn!(error = describe(&error), "cannot remove the interfaces of the cluster's networks");
         }
@@ -160,7 +195,7 @@ impl Fabric {
         let _ = tokio::fs::remove_file(&self.inner.file).await;
     }
 
-    /// By which other nodes know this one on encrypted networks; empty when it cannot be on any.
+    /// By which other nodes know this one in WireGuard; empty if it has none.
     pub fn tunnel_key(&self) -> Vec<u8> {
         self.inner.key().map(|key| key.public().0.to_vec()).unwrap_or_default()
     }
@@ -168,10 +203,9 @@ impl Fabric {
 
 impl Inner {
     fn key(&self) -> Option<PrivateKey> {
-        let failed = |error: &NetworkError| {
-            warn!(error = describe(error), "this node cannot join encrypted networks");
-        };
-        PrivateKey::kept(&self.key).inspect_err(failed).ok()
+        let key = PrivateKey::kept(&self.key);
+        problems::track("tunnel key", "this node cannot encrypt traffic", &key);
+        key.ok()
     }
 
     /// Takes in what changes.
@@ -216,9 +250,8 @@ impl Inner {
 
     /// On an idle cluster no next message comes.
     fn retry_later(self: &Arc<Self>, state: &mut State, error: &NetworkError) {
-        if !std::mem::replace(&mut state.is_behind, true) {
-            warn!(error = describe(error), "cannot configure the cluster's networks; retrying");
-        }
+        state.is_behind = true;
+        tracing::debug!(error = describe(error), "cannot configure the cluster's networks; retrying");
         if std::mem::replace(&mut state.is_retry_due, true) {
             return;
         }
@@ -234,34 +267,51 @@ impl Inner {
         });
     }
 
-    async fn make(&self, state: &State) -> Result<(), NetworkError> {
+    async fn make(&self, state: &mut State) -> Result<(), NetworkError> {
         let known = &state.known;
         if let Err(error) = self.engine.set_cluster_networks(known.specs()).await {
             warn!(error = describe(&error), "cannot save the cluster's networks");
         }
         let port = u16::try_from(state.port).ok().filter(|port| *port > 0).unwrap_or(self.port);
         let mut routes = known.routes(&state.own, port);
-        routes.own_key = if routes.encrypted.is_empty() { None } else { self.key() };
-        let routed = self.engine.host_network().overlay().set(routes).await;
+        routes.own_key = routes.needs_wireguard().then(|| self.key()).flatten();
+        routes.launcher = Some(self.launcher.clone());
+        routes.underlay.controllers.extend(*self.controller.lock());
+        *self.node_ids.lock() = known.node_ids();
+        crate::peer::directory::set(known.ways());
+        let underlay = UnderlayRules::new(&routes, *self.api.lock());
         let rules = known.rules();
         let marks = known.marks();
-        let balance = known.balance();
-        let balance: Vec<_> = balance.into_iter().collect();
         let hosts = known.hosts();
         let leading = known.leading(&state.own);
+        // Before the interfaces exist, which would accept packets from anybody.
         let filtered = self.engine.host_network().filter(move |filter| {
+            filter.set_underlay(underlay)?;
             filter.set_overlays(&rules)?;
-            filter.set_nodes(&marks, &hosts, &leading)?;
-            filter.set_services(&balance)
+            filter.set_nodes(&marks, &hosts, &leading)
         });
-        let filtered = filtered.await.and(self.set_asleep(known.asleep()).await);
-        self.publish(known).await;
-        for ((network, service), names) in known.names() {
+        let filtered = filtered.await;
+        let routed = self.engine.host_network().overlay().set(routes).await;
+        let filtered =
+            filtered.and(self.balance(state).await).and(self.set_asleep(state.known.asleep()).await);
+        problems::track(SUBJECT, "services may be unreachable from this node", &filtered);
+        for ((network, service), names) in state.known.names() {
             self.names.set_names(&network, &service, names);
         }
         let changed = routed?;
         info!(changed, "routes of the cluster's networks");
         filtered
+    }
+
+    /// Leads virtual addresses, published ports and routes to the nearest tasks.
+    async fn balance(&self, state: &mut State) -> Result<(), NetworkError> {
+        if state.known.measure_distances(&state.own, &state.unreachable) {
+            self.distances.send_replace(());
+        }
+        let balance: Vec<_> = state.known.balance().into_iter().collect();
+        let balanced = self.engine.host_network().filter(move |filter| filter.set_services(&balance)).await;
+        self.publish(&state.known).await;
+        balanced
     }
 
     async fn change(&self, known: &Known, touched: Touched) -> Result<(), NetworkError> {

@@ -4,7 +4,8 @@
 //! ends, with `unpack` the one that unpacks a
 //! layer and ends, with `trial` the one that tries what the data directory can
 //! and ends, with `oci` (or by the name `agent-oci`) the command line of an OCI
-//! runtime, with `holder` the one that owns a rootless agent's namespaces.
+//! runtime, with `holder` the one that owns a rootless agent's namespaces, with `tunnel`
+//! WireGuard for a kernel that has none.
 //!
 //! Exit codes of the daemon, each with one line on standard error:
 //!
@@ -57,6 +58,9 @@ fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|argument| argument == "router") {
         agent_engine::oom::protect_agent();
         return agent::router::main();
+    }
+    if std::env::args_os().nth(1).is_some_and(|argument| argument == "tunnel") {
+        return agent_engine::network::tunnel::process::main();
     }
     if std::env::args_os().nth(1).is_some_and(|argument| argument == "holder") {
         return rootless::holder::main();

@@ -7,6 +7,8 @@
 
 mod channels;
 pub mod copies;
+pub(crate) mod directory;
+pub(crate) mod link;
 pub(crate) mod pace;
 mod remote;
 pub mod share;

@@ -22,6 +22,9 @@ use tracing::warn;
 use crate::convert;
 use crate::error::describe;
 
+/// Between two attempts at a port that another program has.
+const RETRY: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// Why a task cannot have a port.
 #[derive(Debug, thiserror::Error)]
 pub enum PortError {
@@ -51,6 +54,8 @@ pub struct Publisher {
     draining: Arc<parking_lot::Mutex<BTreeSet<String>>>,
     /// The router listens on these ports, and passes on what is for the services that publish them.
     shared: watch::Sender<SharedPorts>,
+    /// The last refresh has left ports out.
+    is_behind: watch::Sender<bool>,
 }
 
 /// The ports of the router, each with the tasks of the service that publishes it too.
@@ -73,6 +78,7 @@ impl Publisher {
             mesh: Arc::default(),
             draining: Arc::default(),
             shared: watch::Sender::default(),
+            is_behind: watch::Sender::default(),
         }
     }
 
@@ -114,10 +120,10 @@ impl Publisher {
             return Ok(());
         }
         let serving = self.turn.asked.load(Ordering::SeqCst);
-        for refused in self.engine.publish_service_ports(self.wanted()).await? {
-            // Whoever needs that port asks `check` for it; all others are published.
-            warn!("not published: {refused}");
-        }
+        // Whoever needs a refused port asks `check` for it; all others are published.
+        let refused = self.engine.publish_service_ports(self.wanted()).await;
+        self.is_behind.send_replace(!refused.as_ref().is_ok_and(Vec::is_empty));
+        refused?;
         *served = serving;
         Ok(())
     }
@@ -188,6 +194,19 @@ impl Publisher {
     /// Refreshes after each end of a task's container, and when its health changes, until `stop`; starts are
     /// refreshed by whoever starts.
     pub async fn follow(self, stop: CancellationToken) {
+        tokio::join!(self.follow_events(&stop), stop.run_until_cancelled(self.retry()));
+    }
+
+    async fn retry(&self) {
+        let mut is_behind = self.is_behind.subscribe();
+        while is_behind.wait_for(|is_behind| *is_behind).await.is_ok() {
+            tokio::time::sleep(RETRY).await;
+            // The engine reports a failure.
+            let _ = self.refresh().await;
+        }
+    }
+
+    async fn follow_events(&self, stop: &CancellationToken) {
         let mut events = self.engine.events();
         loop {
             let event = tokio::select! {

@@ -7,6 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use agent_engine::image::{ClusterRegistry, Credentials, Images};
+use agent_engine::problems;
 use proto::v1::{ImageSettings, RouteBackend, Routing};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, OnceCell};
@@ -46,10 +47,13 @@ impl Registry {
     pub async fn tell(&self, settings: Option<ImageSettings>, is_whole: bool) {
         let Some(settings) = settings.or(is_whole.then(ImageSettings::default)) else { return };
         let _applying = self.applying.lock().await;
-        if settings.has_registry
-            && let Err(error) = self.address.get_or_try_init(|| self.start()).await
-        {
-            warn!(%error, ports = ?PORTS, "cannot serve the cluster's registry on this node: no port on 127.0.0.1");
+        if settings.has_registry {
+            let started = self.address.get_or_try_init(|| self.start()).await;
+            problems::track(
+                "registry",
+                &format!("cannot serve the cluster's registry: free a port of {PORTS:?} on 127.0.0.1"),
+                &started,
+            );
         }
         let address = self.address.get().filter(|_| !settings.registry.is_empty());
         self.images.set_cluster_registry(address.map(|&address| ClusterRegistry {

@@ -14,6 +14,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use agent_engine::network::host_network;
+use agent_engine::problems;
 use agent_router::Client;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::net::unix::pipe;
@@ -24,6 +25,7 @@ use tracing::{info, warn};
 pub use self::config::Options;
 use crate::config::Config;
 use crate::error::describe;
+use crate::fabric::Fabric;
 use crate::publish::{Publisher, SharedPorts};
 use crate::session::Link;
 use crate::shutdown::Shutdown;
@@ -32,6 +34,7 @@ use crate::shutdown::Shutdown;
 pub(crate) const SOCKET: &str = "router.sock";
 /// The standard error of the last router that was started, in the agent's run directory.
 const LOG: &str = "router.log";
+const SUBJECT: &str = "router";
 /// How often a router is checked for, and what it could not apply is tried again.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a router may take to start.
@@ -69,6 +72,7 @@ pub fn client(config: &Config) -> Client {
 
 /// Stops the router of the agent with this configuration, if one runs.
 pub async fn stop(config: &Config) {
+    problems::clear(SUBJECT);
     if let Err(error) = client(config).stop().await {
         warn!(error = describe(&error), "cannot stop the router");
     }
@@ -108,7 +112,7 @@ impl Router {
     pub async fn supervise(
         self,
         config: Config,
-        publisher: Publisher,
+        fabric: Fabric,
         link: watch::Receiver<Link>,
         shutdown: Shutdown,
     ) {
@@ -117,7 +121,8 @@ impl Router {
             // Now: once the file has been replaced, the kernel names it differently.
             program: std::env::current_exe().unwrap_or_default(),
             config: &config,
-            publisher,
+            publisher: fabric.publisher().clone(),
+            fabric,
             link,
             started: false,
             configured: None,
@@ -184,6 +189,7 @@ struct Supervisor<'a> {
     wanted_challenges: Vec<u64>,
     challenges: Challenges,
     publisher: Publisher,
+    fabric: Fabric,
 }
 
 impl Supervisor<'_> {
@@ -193,16 +199,21 @@ impl Supervisor<'_> {
         let mut wanted = None;
         let mut restarted_at: Option<Instant> = None;
         let mut shared = self.publisher.shared();
+        let mut distances = self.fabric.distances();
         told.mark_changed();
         loop {
             let is_idle = reported.is_none() && self.configured.is_none();
             tokio::select! {
                 _ = told.changed() => {
-                    let routing = told.borrow_and_update().clone();
+                    let mut routing = told.borrow_and_update().clone();
+                    if let Some(routing) = &mut routing {
+                        self.fabric.keep_nearest(routing).await;
+                    }
                     self.wanted_challenges = routing.iter().flat_map(|routing| routing.challenge_ids.clone()).collect();
                     wanted = routing.map(|routing| self.config.router.config(routing));
                     self.configured = None;
                 }
+                _ = distances.changed() => told.mark_changed(),
                 _ = shared.changed() => self.configured = None,
                 () = tokio::time::sleep(CHECK_EVERY), if !is_idle => {}
                 // One that does not stay up is started again only by the next check.
@@ -222,10 +233,12 @@ impl Supervisor<'_> {
                 wanted.https_fallback = fallback(&tasks, &wanted.https);
             }
             let problem = self.reconcile(wanted.as_ref()).await.err().map(|error| describe(&error));
-            match &problem {
-                Some(error) if problem != reported => warn!(error, "not all routes are served on this node"),
-                None if reported.is_some() => info!("the router has recovered"),
-                _ => {}
+            problems::set(
+                SUBJECT,
+                problem.iter().map(|error| format!("not all routes are served on this node: {error}")),
+            );
+            if problem.is_none() && reported.is_some() {
+                info!("the router has recovered");
             }
             reported = problem;
         }

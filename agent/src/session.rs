@@ -3,7 +3,10 @@
 //! it breaks, it is begun again after a pause that grows; the containers never
 //! notice.
 
+mod abilities;
+mod address;
 pub mod backoff;
+mod health;
 pub mod host;
 mod stream;
 

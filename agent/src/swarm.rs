@@ -12,6 +12,7 @@ mod addresses;
 pub mod controller;
 mod enter;
 mod files;
+mod follow;
 mod leave;
 mod manager;
 mod service;
@@ -26,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use self::addresses::Addresses;
+pub(crate) use self::addresses::{outward, routed};
 use self::controller::Controller;
 pub use self::files::Files;
 use crate::cluster::Cluster;
@@ -94,6 +96,7 @@ impl Swarm {
             Some(failure) = failures.recv() => return Err(failure),
             () = self.0.parts.stop.cancelled() => {}
             () = Box::pin(self.0.supervise_controller()) => {}
+            () = Box::pin(self.0.follow_addresses()) => {}
         }
         if let Some(running) = self.0.running.lock().await.take() {
             // The agent is ending anyway.

@@ -16,7 +16,7 @@ mod generic;
 mod hook;
 pub(crate) mod login;
 mod names;
-mod probe;
+pub(crate) mod probe;
 mod stack;
 pub mod supervisor;
 mod work;

@@ -26,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PULSE: Duration = Duration::from_secs(2);
 /// As long for another node, whose line may be full of layers.
 const BULK_PULSE: Duration = Duration::from_secs(5);
+/// Fills 1 Gbit/s at a round trip of 60 ms.
+const BULK_WINDOW: u32 = 8 << 20;
 /// How much earlier than the next one a controller is tried.
 const HEAD_START: Duration = Duration::from_millis(250);
 
@@ -119,8 +121,7 @@ pub async fn connect(
     name: &'static str,
     config: Arc<ClientConfig>,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let stream = within(TcpStream::connect(address)).await?;
-    stream.set_nodelay(true)?;
+    let stream = within(dial::tcp(address)).await?;
     let name =
         ServerName::try_from(name).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
     within(TlsConnector::from(config).connect(name, stream)).await
@@ -171,7 +172,8 @@ pub async fn channel(stream: TlsStream<TcpStream>) -> Result<Channel, tonic::tra
 pub async fn bulk_channel(stream: TlsStream<TcpStream>) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_static("http://node.roadstead");
     // No stream can take all of the connection's window, however slowly it is read.
-    let endpoint = endpoint.initial_stream_window_size(1 << 20).initial_connection_window_size(8 << 20);
+    let endpoint =
+        endpoint.initial_stream_window_size(BULK_WINDOW).initial_connection_window_size(4 * BULK_WINDOW);
     over(stream, endpoint, BULK_PULSE).await
 }
 

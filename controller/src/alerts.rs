@@ -92,6 +92,9 @@ async fn serve(context: Context, name: String) {
                 tracing::warn!(receiver = name, %error, "cannot reach a receiver of alerts; trying again");
                 context.receiver_errors.lock().insert(name.clone(), error.to_string());
                 pause = (2 * pause).min(MAX_RETRY).min(interval);
+                if let SendError::RateLimited(_, asked) = error {
+                    pause = pause.max(asked);
+                }
             }
         }
         sleep(pause).await;

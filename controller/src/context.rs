@@ -35,6 +35,7 @@ pub(crate) struct Context {
     pub(crate) nodes: NodeClients,
     pub(crate) controllers: NodeClients,
     pub(crate) own: Own,
+    pub(crate) observations: crate::node_health::Observations,
     pub(crate) pools: Arc<NetworkPools>,
     pub(crate) challenges: Acknowledgements,
     pub(crate) events: Events,

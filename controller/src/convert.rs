@@ -20,6 +20,7 @@ mod registry;
 mod spec;
 mod stack;
 mod state;
+pub(crate) mod underlay;
 
 use controller_core::SpecError;
 

@@ -8,6 +8,7 @@
 //!        ◄─ Assignments, complete ─
 //!        ── Heartbeat, Report ────►  inbound: checked, then left in the leader's inbox
 //!        ── UsageSample ──────────►  inbound: to `usage`, never to the log
+//!        ── NodeHealth ───────────►  inbound: to `node_health`, never to the log
 //!        ◄─ Assignments, chained ──  outbound: after each change of the node, in turn with the other sessions
 //! ```
 //!
@@ -23,6 +24,7 @@ mod inbound;
 mod load;
 mod managers;
 mod outbound;
+mod reach;
 mod registry;
 mod round;
 mod routing;
@@ -63,7 +65,7 @@ impl Dispatch for DispatchApi {
         request: Request<Streaming<v1::SessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let node = known_node(&self.context, request.extensions())?;
-        let answers = session::open(&self.context, &self.sessions, node, request.into_inner())?;
+        let answers = session::open(&self.context, &self.sessions, node, request)?;
         Ok(Response::new(answers))
     }
 }

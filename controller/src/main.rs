@@ -170,11 +170,12 @@ async fn control(
     let log = EngineLog::open(&config.raft_dir())?;
     let own = Own {
         name,
-        address: advertised.clone(),
+        address: watch::Sender::new(advertised.clone()),
         incarnation,
         dead_voter_timeout: config.dead_voter_timeout(),
         ..Own::alone()
     };
+    let moving = own.clone().follow_address(|| config.advertised(address));
     let mut exiled = own.exile.subscribe();
     let settings = RaftSettings { founders: vec![FOUNDER], ..RaftSettings::single(number) };
     let (store, mut raft) =
@@ -221,6 +222,7 @@ async fn control(
     };
     let served = tokio::select! {
         served = server::serve(listener, services, stop) => served.map_err(anyhow::Error::from),
+        never = moving => match never {},
         // It cannot be stopped any more.
         error = raft.failed() => return Err(error.into()),
         mixed = ready => mixed,
@@ -345,9 +347,14 @@ async fn found(
             .await?;
         tracing::info!(cluster = %cluster_id, "created a new cluster");
     }
+    // Also if the controller was killed right after it had created the cluster.
+    if store.state().version() == 1 {
+        let encrypt = controller_core::underlay::Change::Set { encrypt: Some(true), trusted_networks: None };
+        store.propose_checked(Command::ChangeUnderlay(encrypt)).await?;
+    }
     let number = store.status().id;
     let name = own.name.clone();
-    let address = own.address.clone();
+    let address = own.address.borrow().clone();
     let root = fingerprint(&ca.root_der());
     let release = Release::own();
     store.propose_checked(Command::DescribeController { number, name, address, root, release, at }).await?;

@@ -7,30 +7,39 @@
 //! alone for a while that doubles from 100 ms to 8 s (for a controller: stays at
 //! 100 ms, since the cluster waits for it), and callers meanwhile get the reason
 //! at once.
+//!
+//! A node behind a NAT is also tried at its public address, and through the agents of the cluster's relays.
+
+mod relay;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_core::{NodeDescription, underlay};
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::{Mutex, MutexGuard};
 use proto::v1::node_control_client::NodeControlClient;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::ca::Role;
+use crate::store::Store;
 use crate::tls::VerifiedPeer;
 
 const FIRST_BACK_OFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// TCP and TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for finding out whether a node can be reached at all.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// Far above the 2 MiB of one stream, so that logs which nobody reads on do not hold up the other calls to a node.
 const CONNECTION_WINDOW: u32 = 256 << 20;
@@ -94,6 +103,19 @@ impl Destination {
     }
 }
 
+/// How a node may be reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ways {
+    /// At its own or its public address.
+    Direct,
+    /// Also through another node.
+    All,
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+type Connection = TlsStream<Box<dyn Stream>>;
+
 #[derive(Debug)]
 struct Pooled {
     address: String,
@@ -104,6 +126,9 @@ struct Pooled {
 struct Shared {
     tls: Arc<ClientConfig>,
     cluster_id: String,
+
+    /// Knows the other ways to nodes.
+    store: Option<Store>,
     pool: Mutex<BTreeMap<String, Pooled>>,
 }
 
@@ -115,12 +140,33 @@ impl NodeClients {
     /// An empty pool.
     #[must_use]
     pub fn new(tls: Arc<ClientConfig>, cluster_id: &str) -> Self {
-        Self(Arc::new(Shared { tls, cluster_id: cluster_id.to_owned(), pool: Mutex::default() }))
+        Self(Arc::new(Shared { tls, cluster_id: cluster_id.to_owned(), store: None, pool: Mutex::default() }))
     }
 
     /// Another empty pool with the same certificate.
-    pub(crate) fn another(&self) -> Self {
-        Self::new(Arc::clone(&self.0.tls), &self.0.cluster_id)
+    pub(crate) fn another(&self, store: Option<Store>) -> Self {
+        let Shared { tls, cluster_id, .. } = &*self.0;
+        Self(Arc::new(Shared {
+            tls: Arc::clone(tls),
+            cluster_id: cluster_id.clone(),
+            store,
+            pool: Mutex::default(),
+        }))
+    }
+
+    /// Whether a new connection to the node can be made.
+    pub(crate) async fn check(&self, node: &Destination, ways: Ways) -> io::Result<()> {
+        timeout(CHECK_TIMEOUT, self.dialler(node).connect(ways)).await?.map(drop)
+    }
+
+    fn dialler(&self, node: &Destination) -> Dialler {
+        Dialler {
+            tls: TlsConnector::from(Arc::clone(&self.0.tls)),
+            cluster_id: self.0.cluster_id.clone(),
+            store: self.0.store.clone(),
+            node: node.clone(),
+            back_off: Mutex::new(BackOff { wait: FIRST_BACK_OFF, until: None }),
+        }
     }
 
     /// A client of a node's API. Connects with the first call.
@@ -153,19 +199,15 @@ impl NodeClients {
         self.pool().retain(|id, _| wanted(id));
     }
 
-    fn dial_lazily(&self, node: &Destination) -> Result<Channel, DialError> {
+    /// A connection outside the pool.
+    pub(crate) fn dial_lazily(&self, node: &Destination) -> Result<Channel, DialError> {
         let refuse = || DialError::Address { node: node.name.clone(), address: node.address.clone() };
         if node.address.rsplit_once(':').is_none_or(|(host, _)| host.is_empty()) {
             return Err(refuse());
         }
         // The scheme only keeps tonic from wrapping TLS of its own around ours.
         let endpoint = Endpoint::from_shared(format!("http://{}", node.address)).map_err(|_| refuse())?;
-        let dialler = Arc::new(Dialler {
-            tls: TlsConnector::from(Arc::clone(&self.0.tls)),
-            cluster_id: self.0.cluster_id.clone(),
-            node: node.clone(),
-            back_off: Mutex::new(BackOff { wait: FIRST_BACK_OFF, until: None }),
-        });
+        let dialler = Arc::new(self.dialler(node));
         let connector = tower::service_fn(move |_: http::Uri| {
             let dialler = Arc::clone(&dialler);
             async move { dialler.dial().await.map(TokioIo::new) }
@@ -193,18 +235,19 @@ struct BackOff {
 struct Dialler {
     tls: TlsConnector,
     cluster_id: String,
+    store: Option<Store>,
     node: Destination,
     back_off: Mutex<BackOff>,
 }
 
 impl Dialler {
-    async fn dial(&self) -> io::Result<TlsStream<TcpStream>> {
+    async fn dial(&self) -> io::Result<Connection> {
         if let Some((until, why)) = &self.back_off().until
             && Instant::now() < *until
         {
             return Err(io::Error::other(NotConnected(why.clone())));
         }
-        let result = match timeout(CONNECT_TIMEOUT, self.connect()).await {
+        let result = match timeout(CONNECT_TIMEOUT, self.connect(Ways::All)).await {
             Ok(result) => result,
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
@@ -228,12 +271,44 @@ impl Dialler {
         }
     }
 
-    async fn connect(&self) -> io::Result<TlsStream<TcpStream>> {
-        let tcp = TcpStream::connect(&self.node.address).await?;
-        tcp.set_nodelay(true)?;
+    async fn connect(&self, ways: Ways) -> io::Result<Connection> {
+        let at = async |address: String| self.secure(Box::new(dial::tcp(&address).await?)).await;
+        let mut attempts: Vec<dial::Attempt<'_, Connection>> =
+            vec![(Duration::ZERO, Box::pin(at(self.node.address.clone())))];
+        let state = self.store.as_ref().map(Store::state).unwrap_or_default();
+        let Some(node) = self.node.id.parse().ok().and_then(|id| state.node(&id)) else {
+            return dial::first(attempts, false).await;
+        };
+        let NodeDescription { public_address, is_outbound_only, .. } = node.description;
+        if let Some(public) = public_address {
+            attempts.push((dial::PUBLIC_DELAY, Box::pin(at(dial::with_host(&self.node.address, public)))));
+        }
+        if ways == Ways::All && (node.is_ready() || is_outbound_only) {
+            let delay = if is_outbound_only { dial::PUBLIC_DELAY } else { dial::DETOUR_DELAY };
+            for relay in underlay::relays(&state).into_iter().filter(|relay| relay.id != node.id) {
+                attempts.push((delay, self.through(Destination::of(relay))));
+            }
+        }
+        dial::first(attempts, is_outbound_only || public_address.is_some()).await
+    }
+
+    fn through(&self, relay: Destination) -> BoxFuture<'_, io::Result<Connection>> {
+        let relay = Self {
+            tls: self.tls.clone(),
+            cluster_id: self.cluster_id.clone(),
+            store: self.store.clone(),
+            node: relay,
+            back_off: Mutex::new(BackOff { wait: FIRST_BACK_OFF, until: None }),
+        };
+        Box::pin(async move {
+            self.secure(Box::new(relay::open(relay.connect(Ways::Direct).await?, &self.node.id).await?)).await
+        })
+    }
+
+    async fn secure(&self, stream: Box<dyn Stream>) -> io::Result<Connection> {
         let name = self.node.role.dns_name().and_then(|name| ServerName::try_from(name).ok());
         let name = name.ok_or_else(|| io::Error::other("cannot connect to a user"))?;
-        let tls = self.tls.connect(name, tcp).await?;
+        let tls = self.tls.connect(name, stream).await?;
         let leaf = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let leaf = leaf.ok_or_else(|| io::Error::other("it showed no certificate"))?;
         let peer = VerifiedPeer::from_leaf(leaf, &self.cluster_id).map_err(io::Error::other)?;

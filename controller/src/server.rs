@@ -159,7 +159,8 @@ pub async fn serve(
     // Whoever started it reads that bundle next. It does not wait for a leader: the other controllers may be about to be started.
     crate::systemd::ready();
     let nodes = NodeClients::new(tls::client_config(&ca, Arc::clone(&own))?, ca.cluster_id());
-    let controllers = nodes.another();
+    let controllers = nodes.another(None);
+    let nodes = nodes.another(Some(store.clone()));
     let server_config = tls::server_config(&ca, Arc::clone(&own))?;
     let incoming = tls::incoming(listener, server_config, ca.clone(), limits);
     let (close, closing) = watch::channel(false);
@@ -179,6 +180,7 @@ pub async fn serve(
         controllers,
         own: me,
         pools,
+        observations: Default::default(),
         challenges,
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
@@ -193,6 +195,7 @@ pub async fn serve(
     let events =
         crate::events::run(context.clone(), history_dir.join(format!("events-{}", context.ca.cluster_id())));
     let alerts = crate::alerts::run(context.clone());
+    let underlay = Box::pin(crate::underlay::run(context.clone()));
     let steering = Box::pin(crate::steering::run(context.clone()));
     let images = Box::pin(crate::images::run(context.clone()));
     let backups = Box::pin(crate::protection::run(context.clone()));
@@ -224,6 +227,7 @@ pub async fn serve(
         () = members => {}
         () = events => {}
         () = alerts => {}
+        () = underlay => {}
         () = steering => {}
         () = images => {}
         () = backups => {}

@@ -45,6 +45,7 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
         autoscale_problems: context.steering.problems(),
         follow_problems: context.follow_problems.lock().clone(),
         receiver_errors,
+        nodes: context.observations.all(),
     }
 }
 

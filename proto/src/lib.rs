@@ -4,6 +4,7 @@
 //! print, and in `spec/` the conversions to and from [`container_spec`], which all three programs need.
 #![forbid(unsafe_code)]
 
+mod connectivity;
 mod spec;
 
 /// The label of a service that says from which sources `ctl deploy` built its image: `SOURCES@IMAGE_ID`.

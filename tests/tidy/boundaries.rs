@@ -31,6 +31,7 @@ const OURS: &[&str] = &[
     "ctl-client",
     "ctl-top",
     "dashboard",
+    "dial",
     "disk",
     "dockerignore",
     "hello",
@@ -74,6 +75,7 @@ const BOUNDARIES: &[Boundary] = &[
             "container-spec",
             "controller-core",
             "dashboard",
+            "dial",
             "disk",
             "metrics",
             "pinned-root",
@@ -100,7 +102,11 @@ const BOUNDARIES: &[Boundary] = &[
             "thiserror",
         ]),
     },
-    Boundary { manifest: "agent/base", ours: &[], others: Others::Only(&["hex", "parking_lot", "tokio"]) },
+    Boundary {
+        manifest: "agent/base",
+        ours: &[],
+        others: Others::Only(&["hex", "parking_lot", "tokio", "tracing"]),
+    },
     Boundary {
         manifest: "agent/records",
         ours: &["disk"],
@@ -136,7 +142,7 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "agent/volume",
-        ours: &["agent-base", "container-spec"],
+        ours: &["agent-base", "agent-runtime", "container-spec"],
         others: Others::Never(&["tonic", "prost", "sled"]),
     },
     Boundary {
@@ -194,6 +200,7 @@ const BOUNDARIES: &[Boundary] = &[
             "agent-task",
             "cli-reference",
             "container-spec",
+            "dial",
             "disk",
             "metrics",
             "pinned-root",
@@ -214,6 +221,7 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary { manifest: "lib/dockerignore", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "lib/confined", ours: &[], others: Others::Only(&["rustix"]) },
+    Boundary { manifest: "lib/dial", ours: &[], others: Others::Only(&["futures", "socket2", "tokio"]) },
     Boundary { manifest: "lib/disk", ours: &[], others: Others::Only(&["rustix", "tracing"]) },
     Boundary { manifest: "agent/hello", ours: &[], others: Others::Only(&[]) },
     Boundary {

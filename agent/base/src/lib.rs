@@ -1,10 +1,11 @@
-//! What all parts of the engine share, and none of them owns: the clock, new IDs, the event log, cancellation.
+//! What all parts of the engine share, and none of them owns: the clock, new IDs, the event log, cancellation, current problems.
 #![forbid(unsafe_code)]
 
 pub mod caller;
 pub mod counted;
 pub mod events;
 pub mod opaque;
+pub mod problems;
 
 use std::io::Read;
 use std::time::{SystemTime, UNIX_EPOCH};

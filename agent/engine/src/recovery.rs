@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_base::problems;
 use agent_runtime::cgroup::Cgroup;
 use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::{ContainerState as Held, ContainerStatus, Exit, LastRun};
@@ -138,11 +139,18 @@ impl Recovery {
         for entry in entries {
             let status = held.remove(&entry.id);
             let mut status = opening.then_some(status);
-            for tries_left in (0..TRIES).rev() {
+            for _ in 0..TRIES {
                 match self.recover(&entry, status.take(), lost).await {
-                    Ok(()) => break,
+                    Ok(()) => {
+                        problems::clear(&entry.id);
+                        break;
+                    }
                     Err(error) => {
-                        tracing::warn!(container = entry.id, %error, tries_left, "cannot recover a container");
+                        problems::failed(
+                            &entry.id,
+                            &format!("cannot recover container {:.12}; restart or remove it", entry.id),
+                            &error,
+                        );
                         tokio::time::sleep(BETWEEN_TRIES).await;
                     }
                 }

@@ -101,7 +101,7 @@ pub use endpoint::Endpoint;
 pub use error::NetworkError;
 pub use member::AddressRequest;
 pub use netns::SETTINGS;
-pub use nft::{BridgeRules, Inbound, OverlayRules, Sender, inbound};
+pub use nft::{BridgeRules, Inbound, OverlayRules, Sender, UnderlayRules, inbound};
 pub use pool::PoolConfig;
 pub use port::{HostPorts, Protocol, PublishedPort};
 pub use publisher::Publisher;

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use agent_base::problems;
 use ipnet::{IpNet, Ipv6Net};
 
 use super::bridge::Bridge;
@@ -206,18 +207,12 @@ impl Networks {
             self.inner.table.delete(id, Durability::Synced).await?;
             self.entries().remove(id);
             self.inner.names.remove_network(id);
+            problems::clear(id);
         }
         let new: Vec<_> = wanted.into_iter().filter(|(id, _)| !known.contains(id)).collect();
         let routed = if new.is_empty() { Vec::new() } else { self.inner.host.inner.links.routed().await? };
         for (id, spec) in new {
-            for (range, there) in rules::reached_elsewhere(&spec, &routed) {
-                tracing::warn!(
-                    network = spec.name,
-                    "its range {range} overlaps {there}, to which this host already has a route: hosts \
-                     there and containers on the network may not reach each other; recreate it with \
-                     another --subnet, or start controllers with --network-pool"
-                );
-            }
+            problems::set(&id, rules::overlaps(&spec, &routed));
             // Not of this host: nobody removes it here.
             let record = Record { spec, created_at_ms: 0 };
             self.inner.table.put(&id, &record, Durability::Synced).await?;

@@ -45,6 +45,7 @@ mod spoof;
 mod state;
 mod track;
 mod turns;
+mod underlay;
 mod unfiltered;
 
 pub use connections::{Inbound, inbound};
@@ -53,6 +54,7 @@ pub(crate) use entry::octets;
 pub use networks::{BridgeRules, OverlayRules};
 pub use spoof::Sender;
 pub(super) use track::stale;
+pub use underlay::UnderlayRules;
 
 /// The name of the table of the default bridge; other bridges' tables carry their name too, so that two agents
 /// on one host do not share a table.
@@ -172,13 +174,12 @@ impl Filter {
     }
 
     /// Lets what containers send and are sent pass the host's own firewall as well, if it has one.
-    pub(super) fn pass_firewalls(&mut self, containers: &[&str], tunnel: &str) -> Result<(), NetworkError> {
+    pub(super) fn pass_firewalls(&mut self, containers: &[&str]) -> io::Result<()> {
         if self.removed {
             return Ok(());
         }
-        let ours = firewall::Ours { table: &self.table, containers, tunnel };
-        let passed = firewall::pass(&mut self.socket, &ours);
-        passed.map_err(|error| self.failed("allow container traffic through the host's firewall", error))
+        let ours = firewall::Ours { table: &self.table, containers, ports: &self.node_ports() };
+        firewall::pass(&mut self.socket, &ours)
     }
 
     /// The kernel's number of the socket that all changes of this table come from.
@@ -193,7 +194,7 @@ impl Filter {
 
     /// Removes the table with everything in it, for good.
     pub(super) fn remove(&mut self) -> Result<(), NetworkError> {
-        let ours = firewall::Ours { table: &self.table, containers: &[], tunnel: "" };
+        let ours = firewall::Ours { table: &self.table, containers: &[], ports: &self.node_ports() };
         if self.sees == Sees::Inet
             && let Err(error) = firewall::leave(&mut self.socket, &ours)
         {

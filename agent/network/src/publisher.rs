@@ -7,18 +7,18 @@
 use std::collections::BTreeSet;
 use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
 
+use agent_base::problems;
 use ipnet::IpNet;
 
 use super::{
     error::NetworkError,
-    nft::{BridgeRules, Filter, OverlayRules, Sender, stale},
+    nft::{BridgeRules, Filter, OverlayRules, Sender, UnderlayRules, stale},
     port::{Held, HostPorts, PublishedPort, Targets, hold, merge},
 };
 
-/// How interfaces of ours begin: bridges that people made, the host ends of tasks, and what leads to other hosts.
+/// How interfaces of ours begin: bridges that people made, and the host ends of tasks.
 const OTHER_BRIDGES: &str = "rn-*";
 const TASKS: &str = "rv*";
-const TUNNEL: &str = "rsvx0";
 
 /// The packet filter of one host. Synchronous: a change is one exchange with the kernel.
 #[derive(Debug)]
@@ -35,6 +35,8 @@ pub struct Publisher {
     name: String,
     /// Held ports listen.
     pub(super) listens: bool,
+    /// The host's firewall has refused our rules.
+    pub(super) is_blocked: bool,
 }
 
 impl Publisher {
@@ -45,8 +47,17 @@ impl Publisher {
         let held = BTreeMap::new();
         let bridges = BTreeMap::new();
         let overlays = Vec::new();
-        let mut publisher =
-            Self { filter, held, published: None, bridges, overlays, watch: None, name, listens: false };
+        let mut publisher = Self {
+            filter,
+            held,
+            published: None,
+            bridges,
+            overlays,
+            watch: None,
+            name,
+            listens: false,
+            is_blocked: false,
+        };
         publisher.restore()?;
         Ok(publisher)
     }
@@ -141,6 +152,13 @@ impl Publisher {
         self.filter.set_nodes(nodes, hosts, leading)
     }
 
+    /// Sets which hosts may send to the cluster's networks.
+    pub fn set_underlay(&mut self, rules: UnderlayRules) -> Result<(), NetworkError> {
+        self.filter.set_underlay(rules)?;
+        self.pass_firewalls();
+        Ok(())
+    }
+
     /// Makes exactly these virtual addresses lead to their targets, in turn.
     pub fn set_services(&mut self, services: &[(IpAddr, Vec<IpAddr>)]) -> Result<(), NetworkError> {
         self.filter.set_services(services, true)
@@ -163,7 +181,9 @@ impl Publisher {
 
     /// Closes exactly these ports of TCP of this host to containers.
     pub fn set_control_ports(&mut self, ports: &[u16]) -> Result<(), NetworkError> {
-        self.filter.set_control_ports(ports)
+        self.filter.set_control_ports(ports)?;
+        self.pass_firewalls();
+        Ok(())
     }
 
     /// Makes exactly these containers, by the host ends of their interfaces, send as nobody but themselves: those that
@@ -187,14 +207,14 @@ impl Publisher {
     pub(super) fn restore(&mut self) -> Result<(), NetworkError> {
         self.watch.as_mut().map_or(Ok(()), Filter::restore)?;
         self.filter.restore()?;
-        if let Err(error) = self.filter.pass_firewalls(&[&self.name, OTHER_BRIDGES, TASKS], TUNNEL) {
-            // Ours is in order, and so may theirs be.
-            tracing::warn!(
-                ?error,
-                "cannot add rules to the host's firewall; it may block DNS and outbound traffic of containers"
-            );
-        }
+        self.pass_firewalls();
         Ok(())
+    }
+
+    fn pass_firewalls(&mut self) {
+        let passed = self.filter.pass_firewalls(&[&self.name, OTHER_BRIDGES, TASKS]);
+        problems::track("firewall", "containers may have no DNS and no way out", &passed);
+        self.is_blocked = passed.is_err();
     }
 
     /// Whether a change was made by the socket with this number of the kernel's, which is one of ours.

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use agent_base::problems;
 use parking_lot::Mutex;
 use rustix::net::{AddressFamily, Shutdown, SocketFlags, SocketType, shutdown, socket_with, sockopt};
 use tokio::{
@@ -107,7 +108,7 @@ impl Relay {
             && let Some(waiting) = self.waiting.take()
             && let Err(error) = self.start(waiting)
         {
-            tracing::warn!(%error, "cannot relay a port");
+            problems::failed("relay", "a published port does not answer", &error);
         }
     }
 

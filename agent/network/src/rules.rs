@@ -95,10 +95,21 @@ pub(super) fn choose_ranges(
 
 /// Ranges of a network of the cluster, which does not know its hosts, that a host has other ways to. Single addresses are those
 /// of its own interfaces and containers.
-pub(super) fn reached_elsewhere(spec: &NetworkSpec, host: &[IpNet]) -> Vec<(IpNet, IpNet)> {
+fn reached_elsewhere(spec: &NetworkSpec, host: &[IpNet]) -> Vec<(IpNet, IpNet)> {
     let ways = || host.iter().filter(|net| net.prefix_len() + 1 < net.max_prefix_len());
     let pools = spec.pools.iter().map(|pool| pool.subnet);
     pools.filter_map(|range| Some((range, *ways().find(|way| overlap(**way, range))?))).collect()
+}
+
+/// The same, in words.
+pub(super) fn overlaps(spec: &NetworkSpec, host: &[IpNet]) -> impl Iterator<Item = String> {
+    reached_elsewhere(spec, host).into_iter().map(|(range, there)| {
+        format!(
+            "network {}: its range {range} overlaps {there}, to which this host already has a route, so containers may not reach \
+             hosts there; recreate it with another --subnet, or start controllers with --network-pool",
+            spec.name
+        )
+    })
 }
 
 fn check_name(name: &str) -> Result<(), NetworkError> {

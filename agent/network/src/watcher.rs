@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use agent_base::problems;
 use futures::FutureExt;
 use parking_lot::Mutex;
 use rtnetlink::sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocols::NETLINK_NETFILTER};
@@ -26,6 +27,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 const KERNEL: u32 = 0;
 /// After an error, before the next try.
 const AGAIN: Duration = Duration::from_secs(1);
+/// Between two attempts at rules that were refused.
+const RETRY: Duration = Duration::from_secs(10);
 
 /// The listening task; ends when this is dropped.
 #[derive(Debug)]
@@ -57,9 +60,13 @@ fn listen() -> io::Result<TokioSocket> {
 }
 
 async fn watch(mut announcements: TokioSocket, publisher: Arc<Mutex<Publisher>>) {
+    let mut has_failed = restore(&publisher, BTreeSet::new()).await.is_none();
     loop {
-        let mut authors = BTreeSet::new();
-        let heard = hear(&announcements, &mut authors).await;
+        let mut authors = BTreeSet::from_iter(has_failed.then_some(KERNEL));
+        let heard = tokio::select! {
+            heard = hear(&announcements, &mut authors) => heard,
+            () = tokio::time::sleep(RETRY), if has_failed => Ok(()),
+        };
         if let Err(error) = heard.or_else(|error| overflow(error, &mut authors)) {
             tracing::warn!(%error, "cannot watch for nftables changes; retrying");
             tokio::time::sleep(AGAIN).await;
@@ -68,8 +75,9 @@ async fn watch(mut announcements: TokioSocket, publisher: Arc<Mutex<Publisher>>)
         }
         // At once: until then containers are open to whoever routes to them.
         let took = restore(&publisher, authors).await;
+        has_failed = took.is_none();
         // Some firewalls change all the time, and are large.
-        tokio::time::sleep((took * SHARE).clamp(SETTLE, MAX_PAUSE)).await;
+        tokio::time::sleep((took.unwrap_or_default() * SHARE).clamp(SETTLE, MAX_PAUSE)).await;
     }
 }
 
@@ -94,17 +102,19 @@ fn author(message: &[u8]) -> u32 {
     number.map_or(KERNEL, u32::from_ne_bytes)
 }
 
-/// Answers how long it took.
-async fn restore(publisher: &Arc<Mutex<Publisher>>, authors: BTreeSet<u32>) -> Duration {
+/// Answers how long it took, if all rules are in place.
+async fn restore(publisher: &Arc<Mutex<Publisher>>, authors: BTreeSet<u32>) -> Option<Duration> {
     let publisher = Arc::clone(publisher);
     let restore = move || {
         let mut publisher = guard(&publisher);
         let since = Instant::now();
         let is_others = authors.iter().any(|author| !publisher.is_own(*author));
-        if is_others && let Err(error) = publisher.restore() {
-            tracing::error!(?error, "cannot restore the nftables rules");
+        if is_others {
+            let restored = publisher.restore();
+            problems::track("nftables", "published ports and networks do not work", &restored);
+            restored.ok()?;
         }
-        since.elapsed()
+        (!publisher.is_blocked).then(|| since.elapsed())
     };
     tokio::task::spawn_blocking(restore).await.unwrap_or_default()
 }

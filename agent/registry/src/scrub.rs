@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use agent_base::problems;
 use agent_image::Images;
 use agent_image::content::{Digest, Hasher};
 use tracing::warn;
@@ -30,7 +31,10 @@ async fn scrub(registry: &Registry) -> Result<()> {
     for digest in registry.images.hosted_digests().await? {
         // A file that cannot be read stays: its disk may come back.
         if let Err(error) = delete_if_corrupt(registry, digest.clone()).await {
-            warn!(%digest, error.message, "cannot verify a file of the registry; check this node's disk");
+            problems::incident(
+                "registry files",
+                format!("cannot verify {digest} of the registry; check this node's disk: {}", error.message),
+            );
         }
     }
     Ok(())

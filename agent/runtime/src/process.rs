@@ -8,6 +8,7 @@
 
 pub(crate) mod channel;
 pub(crate) mod clone;
+pub mod confine;
 mod exec;
 mod hooked;
 mod init;

@@ -88,6 +88,11 @@ pub(super) async fn get(api: &Api) -> Result<v1::GetInfoResponse, Status> {
         hierarchies: engine.host().hierarchies().iter().map(hierarchy).collect(),
         confinement: confinement(engine.host(), config.no_new_privileges),
         features: engine.host().features().iter().map(feature).collect(),
+        problems: agent_engine::problems::watch()
+            .borrow()
+            .iter()
+            .map(|(_, summary)| summary.to_owned())
+            .collect(),
         cdi_directories: cdi.directories().iter().map(|path| path.display().to_string()).collect(),
         cdi_devices: cdi.names(),
         cdi_failures: cdi

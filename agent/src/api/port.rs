@@ -33,6 +33,22 @@ impl ContainerPorts for Api {
     ) -> Result<Response<Self::DialStream>, Status> {
         traced("ConnectPort", request, async |requests| connect(self, requests).await).await
     }
+
+    async fn list_listeners(
+        &self,
+        request: Request<v1::ListListenersRequest>,
+    ) -> Result<Response<v1::ListListenersResponse>, Status> {
+        let container =
+            self.engine.inspect(&request.get_ref().container).map_err(|fault| error::engine(&fault))?;
+        let pid = container.pid.ok_or_else(|| {
+            Status::failed_precondition(format!("container {} is not running", container.name))
+        })?;
+        let listeners =
+            tokio::task::spawn_blocking(move || crate::task::probe::listeners(pid)).await.unwrap_or_default();
+        Ok(Response::new(v1::ListListenersResponse {
+            addresses: listeners.iter().map(ToString::to_string).collect(),
+        }))
+    }
 }
 
 async fn connect(

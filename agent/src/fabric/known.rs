@@ -1,6 +1,7 @@
 //! What the controller told of the cluster's networks, and what follows from it for this host. Pure: messages in, plain
 //! data out.
 
+mod nodes;
 mod served;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,12 +10,13 @@ use std::ops::RangeInclusive;
 
 use agent_engine::network::overlay::{OverlayChange, OverlaySet, gateway, node_mac, return_mark};
 use agent_engine::network::spec::{AddressPool, Driver, NetworkSpec};
-use agent_engine::network::tunnel::PublicKey;
+
 use agent_engine::network::{HostPorts, OverlayRules, Protocol, PublishedPort};
 use ipnet::IpNet;
 use proto::v1::{self, published_port::Mode};
 use proto::v1::{Fabric, FabricNetwork, FabricNode, FabricService, FabricTask, NetworkAddress};
 
+use self::nodes::{Distance, Distances, nearest};
 use self::served::Served;
 
 /// Docker's option for the largest packet of a network.
@@ -28,6 +30,9 @@ const MAX_SHARES: usize = 32;
 /// All of it, by id.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Known {
+    underlay: v1::Underlay,
+    /// As they were last measured.
+    distances: Distances,
     nodes: BTreeMap<String, FabricNode>,
     networks: BTreeMap<String, FabricNetwork>,
     services: BTreeMap<String, FabricService>,
@@ -71,6 +76,7 @@ impl Known {
     /// Everything as one message.
     pub(super) fn to_message(&self) -> Fabric {
         Fabric {
+            underlay: Some(self.underlay.clone()),
             nodes: self.nodes.values().cloned().collect(),
             networks: self.networks.values().cloned().collect(),
             services: self.services.values().cloned().collect(),
@@ -85,6 +91,7 @@ impl Known {
         let mut touched = Touched {
             networks: !(message.networks.is_empty() && message.removed_networks.is_empty()),
             nodes: !(message.nodes.is_empty() && message.removed_nodes.is_empty())
+                || message.underlay.is_some()
                 || message.networks.iter().any(|network| network.encrypted)
                 || message
                     .removed_networks
@@ -94,6 +101,9 @@ impl Known {
         };
         let before: Vec<(String, Served)> =
             self.services_in(&message).into_iter().map(|id| (id.clone(), self.served(&id))).collect();
+        if let Some(underlay) = message.underlay {
+            self.underlay = underlay;
+        }
         take(&mut self.nodes, message.nodes, &message.removed_nodes, |node| &node.node_id);
         let new = message.networks.iter().map(|network| (network.id.clone(), Some(subnets(network))));
         touched.routes.networks.extend(new);
@@ -169,16 +179,13 @@ impl Known {
 
     /// What the kernel of `own` is to know to reach the tasks of others, whose packets go to this port.
     pub(super) fn routes(&self, own: &str, port: u16) -> OverlaySet {
-        let nodes =
-            self.nodes.values().filter_map(|node| Some((number(node), node.data_address.parse().ok()?)));
         let tasks = self.tasks.values().filter_map(|task| Some((task, self.number(&task.node_id)?)));
         OverlaySet {
-            own: self.number(own).unwrap_or_default(),
-            port,
+            underlay: self.underlay(own, port),
             own_key: None,
-            keys: self.nodes.values().filter_map(|node| Some((number(node), key(node)?))).collect(),
+            launcher: None,
             encrypted: self.networks.values().filter(|one| one.encrypted).map(|one| one.id.clone()).collect(),
-            nodes: nodes.collect(),
+
             networks: self.networks.values().map(|network| (network.id.clone(), subnets(network))).collect(),
             tasks: tasks
                 .flat_map(|(task, node)| addresses(&task.addresses).map(move |(_, address)| (address, node)))
@@ -237,7 +244,7 @@ impl Known {
 
     /// The ports that every node serves.
     pub(super) fn ports(&self) -> Vec<PublishedPort> {
-        let mut ports: BTreeMap<HostPorts, BTreeSet<(IpAddr, u16)>> = BTreeMap::new();
+        let mut ports: BTreeMap<HostPorts, BTreeSet<(Distance, (IpAddr, u16))>> = BTreeMap::new();
         // Held from the start, so that nobody takes them while no task is ready.
         for port in self.services.values().flat_map(|service| &service.ports).filter_map(host_ports) {
             ports.entry(port).or_default();
@@ -256,7 +263,10 @@ impl Known {
                 let is_relayed =
                     key.address == Some(Ipv6Addr::LOCALHOST.into()) && at.iter().any(IpAddr::is_ipv4);
                 let at = at.iter().filter(|address| address.is_ipv4() || !is_relayed);
-                ports.entry(key).or_default().extend(at.map(|address| (*address, target)));
+                ports
+                    .entry(key)
+                    .or_default()
+                    .extend(at.map(|address| (self.distance(task), (*address, target))));
             }
         }
         let port = |(ports, targets): (HostPorts, BTreeSet<_>)| PublishedPort {
@@ -264,13 +274,13 @@ impl Known {
             address: ports.address,
             port: ports.first,
             count: ports.count,
-            targets: targets.into_iter().collect(),
+            targets: nearest(targets),
         };
         ports.into_iter().map(port).collect()
     }
 
     fn served(&self, id: &str) -> Served {
-        Served::of(self.services.get(id), &self.tasks_of(id).collect::<Vec<_>>())
+        Served::of(self.services.get(id), &self.tasks_of(id).collect::<Vec<_>>(), |task| self.distance(task))
     }
 
     /// The virtual addresses at which connections wait for a service to wake, each with its name.
@@ -366,10 +376,6 @@ fn spec(network: &FabricNetwork) -> NetworkSpec {
         labels: network.labels.clone().into_iter().collect(),
         options: mtu.into_iter().collect(),
     }
-}
-
-fn key(node: &FabricNode) -> Option<PublicKey> {
-    node.tunnel_key.as_slice().try_into().ok().map(PublicKey)
 }
 
 /// 0 is of no node.

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agent_engine::problems;
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt as _;
 use tokio_util::task::AbortOnDropHandle;
@@ -42,7 +43,7 @@ impl Hook {
             for address in addresses {
                 while let Err(why) = call(&program, address).await {
                     let problem = format!("the hook {} failed for {address}: {why}", program.display());
-                    tracing::warn!("{problem}");
+                    problems::incident("floating hook", problem.clone());
                     *failure.lock() = Some((Instant::now(), problem));
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(MAX_PAUSE);

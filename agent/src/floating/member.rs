@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use agent_engine::network::NetworkError;
 use agent_engine::network::floating::election::{Decision, Election, Observed, SILENCE, Survey};
 use agent_engine::network::floating::{Addresses, Interface};
+use agent_engine::problems;
 use proto::v1::{FailoverReport, FloatingPlan};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -193,7 +194,11 @@ impl Member {
             self.announced = Instant::now();
             for &address in &self.addresses {
                 if let Err(error) = interface.announce(address) {
-                    warn!(%address, %error, "cannot announce a floating address");
+                    problems::failed(
+                        "floating address",
+                        &format!("cannot announce the floating address {address}"),
+                        &error,
+                    );
                 }
             }
         }

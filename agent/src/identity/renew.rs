@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use agent_engine::problems;
 use proto::v1::RenewRequest;
 use proto::v1::identity_client::IdentityClient;
 use rustls::pki_types::CertificateDer;
@@ -72,20 +73,20 @@ pub async fn run(
     stop: CancellationToken,
 ) {
     let mut now = false;
-    let mut told_why = String::new();
+
     loop {
         let pause = match turn(&identity, &store, &again, now).await {
             Ok(pause) => {
                 now = false;
-                told_why.clear();
+                problems::clear("certificate");
                 pause
             }
             Err(error) => {
-                // A node that is not wanted any more asks for as long as it runs.
-                if told_why != error.to_string() {
-                    warn!(%error, "the node's certificate was not renewed; trying again");
-                    told_why = error.to_string();
-                }
+                problems::failed(
+                    "certificate",
+                    "the node's certificate was not renewed; trying again",
+                    &error,
+                );
                 RETRY
             }
         };

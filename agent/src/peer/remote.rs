@@ -67,14 +67,32 @@ pub(super) async fn connect(
     address: &str,
 ) -> Result<TlsStream<TcpStream>, String> {
     let config = identity.client_config().map_err(|error| error.to_string())?;
-    let stream = tls::connect(address, NODE_NAME, config).await;
-    let stream = stream.map_err(|error| format!("cannot reach it at {address}: {error}"))?;
-    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let member = leaf.and_then(|leaf| server::member(leaf, &identity.cluster_id));
-    if member != Some(("node".to_owned(), node_id.to_owned())) {
-        return Err(format!("a different node answers at {address}"));
+    let at = |address: String| {
+        let config = Arc::clone(&config);
+        async move {
+            let stream = tls::connect(&address, NODE_NAME, config).await?;
+            let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            let member = leaf.and_then(|leaf| server::member(leaf, &identity.cluster_id));
+            if member != Some(("node".to_owned(), node_id.to_owned())) {
+                return Err(std::io::Error::other("a different node answers there"));
+            }
+            Ok(stream)
+        }
+        .boxed()
+    };
+    let mut attempts = vec![(Duration::ZERO, at(address.to_owned()))];
+    let ways = super::directory::get(node_id);
+    if let Some(ways) = ways {
+        attempts.extend(ways.public.map(|public| (dial::PUBLIC_DELAY, at(public.to_string()))));
+        attempts.push((
+            if ways.is_outbound_only { dial::PUBLIC_DELAY } else { dial::DETOUR_DELAY },
+            at(ways.overlay.to_string()),
+        ));
     }
-    Ok(stream)
+    let is_behind_nat = ways.is_some_and(|ways| ways.is_outbound_only || ways.public.is_some());
+    dial::first(attempts, is_behind_nat)
+        .await
+        .map_err(|error| format!("cannot reach it at {address}: {error}"))
 }
 
 impl Peer for Remote {

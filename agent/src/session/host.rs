@@ -1,16 +1,16 @@
 //! What this host is and has, for the scheduler.
 
 use std::fs;
-use std::net::IpAddr;
+
 use std::path::Path;
 
 use disk::Room;
 use proto::v1::{Register, Resources};
 
-use super::Node;
+use super::{Node, abilities::Abilities, address::Addresses};
 
 /// The newest generation of specifications that this agent runs as they are meant.
-const GENERATION: u32 = 14;
+const GENERATION: u32 = 15;
 
 /// The host's name, reduced to what a node may be called.
 pub fn name() -> String {
@@ -40,12 +40,25 @@ pub fn is_desktop() -> bool {
     kernel().contains("-microsoft-") || std::path::Path::new("/mnt/lima-cidata").is_dir()
 }
 
-/// How this node introduces itself; `address` as others reach it, `data_address` as packets of containers do.
-pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> Register {
+/// What proves after a leave that this is the same host; empty if it cannot be kept.
+fn secret(data_dir: &Path) -> String {
+    let path = data_dir.join("host-secret");
+    let create = || {
+        agent_engine::new_id()
+            .ok()
+            .filter(|secret| crate::identity::store::write(&path, secret.as_bytes()).is_ok())
+    };
+    fs::read_to_string(&path).ok().or_else(create).unwrap_or_default()
+}
+
+/// How this node introduces itself.
+pub(super) fn register(node: &Node, addresses: &Addresses, abilities: Abilities) -> Register {
     Register {
         name: node.name.clone(),
-        address,
-        data_address: data_address.map(|address| address.to_string()).unwrap_or_default(),
+        address: addresses.api.clone(),
+        data_address: addresses.data.map(|address| address.to_string()).unwrap_or_default(),
+        local_address: addresses.source.map(|address| address.to_string()).unwrap_or_default(),
+        host_secret: secret(&node.data_dir),
         metrics_address: node.metrics_address.map(|address| address.to_string()).unwrap_or_default(),
         labels: node.labels.clone().into_iter().collect(),
         capacity: Some(capacity()),
@@ -59,7 +72,9 @@ pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> R
         generation: GENERATION,
         max_tasks: node.max_tasks,
         runs_32_bit: agent_engine::image::Platform::compat().is_some(),
-        lacks_btrfs: agent_engine::storage::image::check_host().is_err(),
+        lacks_btrfs: !abilities.btrfs,
+        cannot_copy_volumes: !abilities.rsync,
+        cannot_back_up: !abilities.restic,
         ..Register::default()
     }
 }

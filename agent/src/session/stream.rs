@@ -1,6 +1,5 @@
 //! One stream, from the connection to its end.
 
-use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Streaming};
 use tracing::{info, warn};
 
-use super::{Link, Session, host};
+use super::{Link, Session, abilities::Abilities, address::Addresses, health, host};
 use crate::fabric::Fabric;
 use crate::identity::Identity;
 use crate::router::Router;
@@ -59,6 +58,10 @@ pub(super) enum SessionError {
     OtherRoots,
     #[error("reconnecting to report this node's disk usage")]
     Disk,
+    #[error("reconnecting to report this node's new address")]
+    Address,
+    #[error("reconnecting to report what this node can do with volumes")]
+    Abilities,
     #[error(transparent)]
     Chain(#[from] ChainError),
     #[error("cannot apply the assignments: {0}")]
@@ -80,17 +83,16 @@ impl SessionError {
 pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), SessionError> {
     let identity = std::sync::Arc::clone(&session.identity.borrow());
     let stream = identity.dial().await?;
-    let mut local = stream.get_ref().0.local_addr().ok();
-    if let Some(local) = &mut local {
-        local.set_ip(agent_engine::network::floating::own_address(local.ip()).await);
-    }
+    let addresses = Addresses::of(&session.node, stream.get_ref().0.local_addr().ok()).await;
     let peer = stream.get_ref().0.peer_addr().ok();
-    let address = advertised(&session.node.address, local);
-    let data_address = session.node.data_address.or_else(|| data_address(&address, local));
+    if let Some((fabric, peer)) = session.duties.fabric.as_ref().zip(peer) {
+        fabric.set_controller(peer.ip().to_canonical());
+    }
+    let abilities = Abilities::known();
     let channel = tls::channel(stream).await?;
     let mut client = DispatchClient::new(channel.clone()).max_decoding_message_size(MESSAGE_MAX);
     let (up, waiting) = mpsc::channel(QUEUE);
-    let mut register = host::register(&session.node, address.clone(), data_address);
+    let mut register = host::register(&session.node, &addresses, abilities);
     let disk = register.disk_percent;
     register.roots = identity.root_hashes().map(hex::encode).collect();
     register.tunnel_key = session.duties.fabric.as_ref().map(Fabric::tunnel_key).unwrap_or_default();
@@ -104,7 +106,7 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     let managers = session.link.borrow().managers.clone();
     session.link.send_replace(Link {
         managers,
-        address,
+        address: addresses.api.clone(),
         node_id: welcome.node_id.clone(),
         node_name: welcome.node_name.clone(),
         connected: true,
@@ -116,10 +118,15 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     };
     let _reporting =
         session.sampler.clone().map(|sampler| AbortOnDropHandle::new(workers.spawn(report_load(sampler))));
+    let fabric = session.duties.fabric.clone().filter(|_| welcome.takes_health);
+    let _health =
+        fabric.map(|fabric| AbortOnDropHandle::new(workers.spawn(health::report(fabric, up.clone()))));
     tokio::select! {
         ended = converse(session, workers, &up, &mut down, &welcome) => ended,
         () = has_other_roots(session, &identity) => Err(SessionError::OtherRoots),
         () = disk_changes(session, disk) => Err(SessionError::Disk),
+        () = addresses.changed() => Err(SessionError::Address),
+        Ok(()) = AbortOnDropHandle::new(workers.spawn(abilities.changed())) => Err(SessionError::Abilities),
     }
 }
 
@@ -295,21 +302,6 @@ async fn send(up: &mpsc::Sender<SessionRequest>, message: Up) -> Result<(), Sess
 
 async fn within<T>(work: impl Future<Output = T>) -> Result<T, SessionError> {
     tokio::time::timeout(TIMEOUT, work).await.map_err(|_| SessionError::Silence)
-}
-
-/// The address by which others reach this node's API, or by which it reaches the controller.
-fn data_address(advertised: &str, local: Option<SocketAddr>) -> Option<IpAddr> {
-    let advertised = advertised.parse().map(|address: SocketAddr| address.ip()).ok();
-    advertised.filter(|address| !address.is_unspecified()).or(local.map(|local| local.ip().to_canonical()))
-}
-
-/// `:port` gets the address from which this host reaches the controller.
-fn advertised(address: &str, local: Option<SocketAddr>) -> String {
-    match (address.strip_prefix(':'), local) {
-        (Some(port), Some(local)) if local.is_ipv6() => format!("[{}]:{port}", local.ip()),
-        (Some(port), Some(local)) => format!("{}:{port}", local.ip()),
-        _ => address.to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -44,6 +44,7 @@ impl Peer {
 
     async fn welcome(&self) {
         let welcome = Welcome {
+            takes_health: false,
             node_id: "n1".into(),
             node_name: "host-2".into(),
             // More often than reports are batched, which must not hold them back.
@@ -168,7 +169,7 @@ impl Bench {
             metrics_address: None,
             labels,
             generic_resources: Vec::new(),
-            data_dir: "/".into(),
+            data_dir: "/proc".into(),
         };
         let tasks = supervisor::start(Arc::new(Instant::default()), reports.clone(), stop.clone());
         let neighbours = Neighbours::default();

@@ -1,8 +1,9 @@
 //! From `--listen-addr`, `--advertise-addr` and `--data-path-addr` to the addresses of this node and of its controller.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-use agent_engine::network::host_address::HostAddress;
+use agent_engine::network::host_address::{self, HostAddress};
 use proto::v1::NodeOptions;
 use serde::{Deserialize, Serialize};
 
@@ -15,9 +16,9 @@ const SWARM_NODE_PORT: u16 = 7946;
 /// An address that only a default route leads to. Nothing is sent there.
 const ANYWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1));
 /// How the names begin of interfaces that lead only to this host's containers.
-const CONTAINER_INTERFACES: [&str; 5] = ["rs", "rv", "roadstead", "docker", "br-"];
+const CONTAINER_INTERFACES: [&str; 6] = ["rn-", "rs", "rv", "roadstead", "docker", "br-"];
 
-/// Chosen once, and used at every start.
+/// Chosen once, and changed when the host's address does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Addresses {
     /// Where the controller listens while this node is a manager.
@@ -26,6 +27,9 @@ pub(super) struct Addresses {
     pub(super) advertise: String,
     /// `None` on a node that joined with `--join`: its command line has them.
     pub(super) node: Option<NodeAddresses>,
+    /// The interfaces on which this host has had these addresses. It never has the address of a NAT.
+    #[serde(default)]
+    pub(super) interfaces: BTreeMap<IpAddr, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +74,7 @@ impl Addresses {
             false => node_listen,
         };
         Ok(Self {
+            interfaces: BTreeMap::new(),
             listen,
             advertise: SocketAddr::new(advertise_ip, advertise_port.unwrap_or(listen.port())).to_string(),
             node: Some(NodeAddresses {
@@ -87,7 +92,39 @@ impl Addresses {
             controller.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(CONTROLLER_PORT);
         let all =
             node_address.parse().map_or(Ipv4Addr::UNSPECIFIED.into(), |at: SocketAddr| unspecified(at.ip()));
-        Self { listen: SocketAddr::new(all, port), advertise: format!("{host}:{port}"), node: None }
+        Self {
+            listen: SocketAddr::new(all, port),
+            advertise: format!("{host}:{port}"),
+            node: None,
+            interfaces: BTreeMap::new(),
+        }
+    }
+
+    /// Replaces each address that the host has lost by the one that its interface has now.
+    pub(super) fn follow(&mut self, host: &[HostAddress]) {
+        let known = std::mem::take(&mut self.interfaces);
+        let mut follow = |address: IpAddr| {
+            let is_successor = |one: &&HostAddress| {
+                Some(&one.interface) == known.get(&address) && one.address.is_ipv4() == address.is_ipv4()
+            };
+            let now =
+                host.iter().find(|one| one.address == address).or_else(|| host.iter().find(is_successor));
+            let interface = now.map(|now| &now.interface).or(known.get(&address));
+            let address = now.map_or(address, |now| now.address);
+            self.interfaces.extend(interface.map(|interface| (address, interface.clone())));
+            address
+        };
+        let mut pairs = vec![(&mut self.listen, &mut self.advertise)];
+        if let Some(node) = &mut self.node {
+            node.data_address = node.data_address.map(&mut follow);
+            pairs.push((&mut node.listen, &mut node.advertise));
+        }
+        for (listen, advertise) in pairs {
+            listen.set_ip(follow(listen.ip()));
+            if let Ok(at) = advertise.parse::<SocketAddr>() {
+                *advertise = dial::with_host(advertise, follow(at.ip()));
+            }
+        }
     }
 
     /// `host:port` of the controller for programs on this host. The advertised address may be a NAT's.
@@ -149,11 +186,19 @@ pub(super) fn remote(text: &str, asked: &NodeOptions) -> Result<String, String> 
 }
 
 /// The address from which this host would reach another, or the internet.
-pub(super) fn routed(to: Option<IpAddr>) -> Option<IpAddr> {
+pub(crate) fn routed(to: Option<IpAddr>) -> Option<IpAddr> {
     let to = to.unwrap_or(ANYWHERE);
     let socket = UdpSocket::bind((unspecified(to), 0)).ok()?;
     socket.connect((to, SWARM_CONTROLLER_PORT)).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+/// The address at which other hosts probably reach this one.
+pub(crate) async fn outward() -> Option<IpAddr> {
+    match routed(None) {
+        Some(address) => Some(address),
+        None => only_address(&host_address::all().await.ok()?, "").ok(),
+    }
 }
 
 /// On a host without a default route: the address of its one interface to other hosts, or else loopback.

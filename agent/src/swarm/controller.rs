@@ -145,11 +145,19 @@ impl Controller {
     }
 
     /// Whether an upgrade has replaced the program that this process runs, or its options have changed.
-    pub(super) fn is_outdated(&self, pid: i32) -> bool {
+    pub(super) fn is_outdated(&self, pid: i32, addresses: Option<&Addresses>) -> bool {
         let running = fs::read_link(format!("/proc/{pid}/exe"));
         let is_replaced = running.is_ok_and(|path| path.as_os_str().as_bytes().ends_with(b" (deleted)"));
         let has_other_options = fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| {
-            line.split_terminator('\0').skip_while(|word| *word != LAST_OWN_OPTION).skip(1).ne(&self.options)
+            let lacks = |now: &Addresses| {
+                !line.contains(&format!("--listen={}\0--advertise={}\0", now.listen, now.advertise))
+            };
+            addresses.is_some_and(lacks)
+                || line
+                    .split_terminator('\0')
+                    .skip_while(|word| *word != LAST_OWN_OPTION)
+                    .skip(1)
+                    .ne(&self.options)
         });
         (is_replaced || has_other_options) && self.program().is_ok()
     }

@@ -82,7 +82,21 @@ impl Shared {
         let listener = self.begin(&addresses)?;
         let joined = self.enter(&controllers, &token, asked.availability(), &addresses).await;
         let node_id = self.complete(running, joined, listener).await?;
-        Ok(v1::JoinClusterResponse { node_id, is_manager: self.controller.has_data() })
+        let findings = self.check_join().await.unwrap_or_default();
+        Ok(v1::JoinClusterResponse { node_id, is_manager: self.controller.has_data(), findings })
+    }
+
+    /// What does not work between this node and the others; `None` if the controllers cannot tell.
+    async fn check_join(&self) -> Option<Vec<v1::Finding>> {
+        let mut entry = NodeEntryClient::new(self.parts.store.connect().await.ok()?);
+        Some(
+            timeout(READY_TIMEOUT, entry.check_join(v1::CheckJoinRequest {}))
+                .await
+                .ok()?
+                .ok()?
+                .into_inner()
+                .findings,
+        )
     }
 
     fn check_alone(&self, running: Option<&Running>) -> Result<(), Status> {
@@ -99,12 +113,14 @@ impl Shared {
 
     async fn choose(&self, asked: &NodeOptions, toward: Option<IpAddr>) -> Result<Addresses, Status> {
         let host = host_address::all().await.map_err(|error| failed(crate::error::describe(&error)))?;
-        Addresses::choose(asked, &self.parts.config, &host, addresses::routed(toward))
-            .map_err(Status::invalid_argument)
+        let mut addresses = Addresses::choose(asked, &self.parts.config, &host, addresses::routed(toward))
+            .map_err(Status::invalid_argument)?;
+        addresses.follow(&host);
+        Ok(addresses)
     }
 
     /// Takes the port of the node's API.
-    fn listen(&self, addresses: &Addresses) -> Result<TcpListener, Status> {
+    pub(super) fn listen(&self, addresses: &Addresses) -> Result<TcpListener, Status> {
         let address = addresses.node.as_ref().map_or(self.parts.config.listen, |node| node.listen);
         crate::preflight::bind(address).map_err(failed)
     }
@@ -180,6 +196,14 @@ impl Shared {
             rotate_manager_token: true,
         };
         in_time(swarm.update_swarm(settings)).await?;
+        if !request.trusted_networks.is_empty() {
+            let trust = v1::SetUnderlayRequest {
+                encrypt: None,
+                sets_trusted_networks: true,
+                trusted_networks: request.trusted_networks,
+            };
+            in_time(v1::steer_client::SteerClient::new(admin.clone()).set_underlay(trust)).await?;
+        }
         let token = in_time(swarm.show_join_tokens(v1::ShowJoinTokensRequest {})).await?.worker;
         let identity = self.certificate(&[addresses.local()], &token.parse().map_err(failed)?).await?;
         complete_join(connect(&identity).await?, request.node.unwrap_or_default().availability()).await?;

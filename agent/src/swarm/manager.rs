@@ -8,7 +8,7 @@ use proto::v1::{CreateControllerTokenRequest, Managers};
 use serde_json::json;
 use tokio::time::Instant;
 use tonic::Status;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::Shared;
 use super::addresses::Addresses;
@@ -39,11 +39,12 @@ impl Shared {
             let outcome =
                 if is_manager { self.reconcile(&managers, &mut retiring_since).await } else { Ok(()) };
             drop(running);
-            let problem = outcome.err().map(|status| status.message().to_owned()).unwrap_or_default();
-            if std::mem::replace(&mut *self.problem.lock(), problem.clone()) != problem && !problem.is_empty()
-            {
-                warn!(error = problem, "this manager has no controller");
-            }
+            let problem = outcome.err().map(|status| status.message().to_owned());
+            agent_engine::problems::set(
+                "controller",
+                problem.iter().map(|problem| format!("this manager has no controller: {problem}")),
+            );
+            *self.problem.lock() = problem.unwrap_or_default();
             tokio::select! {
                 // Never an error: this holds the sender.
                 _ = link.changed() => {}
@@ -75,7 +76,9 @@ impl Shared {
         }
         *retiring_since = None;
         match pid {
-            Some(pid) if !controller.is_outdated(pid) => controller.rotate_log().map_err(failed),
+            Some(pid) if !controller.is_outdated(pid, self.files.addresses().as_ref()) => {
+                controller.rotate_log().map_err(failed)
+            }
             _ => {
                 controller.stop().await;
                 let missing = || {
@@ -96,6 +99,7 @@ impl Shared {
         let saved = self.files.addresses();
         let addresses = saved.unwrap_or_else(|| Addresses::beside(&made.node_address, &identity.controller));
         self.files.save_addresses(&addresses).map_err(failed)?;
+        self.files.follow_host().await;
         // Not through itself, which it may have been before: it listens before it answers.
         let own = [addresses.local(), addresses.advertise.clone()];
         let controllers: Vec<_> =

@@ -53,7 +53,7 @@ async fn accepts(target: SocketAddr, listeners: &[SocketAddr]) -> bool {
 }
 
 /// The listening TCP sockets in the network namespace of a process.
-fn listeners(pid: i32) -> Vec<SocketAddr> {
+pub(crate) fn listeners(pid: i32) -> Vec<SocketAddr> {
     let tables = ["tcp", "tcp6"].map(|table| std::fs::File::open(format!("/proc/{pid}/net/{table}")));
     let read =
         |file| ports::listeners(BufReader::new(file).lines().map_while(Result::ok).take(MAX_LISTENERS));

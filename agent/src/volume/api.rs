@@ -47,9 +47,9 @@ impl ClusterVolumes {
     }
 
     async fn check(&self, request: v1::CheckVolumeRequest) -> Result<(), Fault> {
-        rsync::check_host()?;
+        rsync::check_host().await?;
         if request.needs_backups {
-            restic::check_host()?;
+            restic::check_host().await?;
         }
         if request.needs_lease {
             self.check_leases().await?;

@@ -68,7 +68,9 @@ impl ClusterVolumes {
         request: v1::OpenRepositoryRequest,
     ) -> Result<v1::OpenRepositoryResponse, Fault> {
         // Another node may be able to.
-        agent_engine::storage::restic::check_host().map_err(|error| Fault::interrupted(error.to_string()))?;
+        agent_engine::storage::restic::check_host()
+            .await
+            .map_err(|error| Fault::interrupted(error.to_string()))?;
         let mut repository = self.repository_of(&request.repository.unwrap_or_default())?;
         if request.create {
             repository = repository.open(true).await?;

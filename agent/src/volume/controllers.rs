@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use agent_engine::boot_ms;
+use agent_engine::problems;
 use proto::v1::volume_report::Kind;
 use proto::v1::volume_reports_client::VolumeReportsClient;
 use proto::v1::{
@@ -10,7 +11,7 @@ use proto::v1::{
 };
 use tonic::transport::Channel;
 use tonic::{Response, Status};
-use tracing::{debug, warn};
+use tracing::debug;
 
 use super::{Assigned, ClusterVolumes, Fault};
 
@@ -109,8 +110,17 @@ impl ClusterVolumes {
         let answer =
             self.call(timeout, async move |mut client| client.renew_volume_leases(request).await).await?;
         for granted in answer.granted {
-            if let Err(error) = self.0.engine.renew_lease(&granted.name, asked_at + granted.lease_ms).await {
-                warn!(volume = granted.name, %error, "cannot pass a lease on to the keeper");
+            let subject = format!("lease {}", granted.name);
+            match self.0.engine.renew_lease(&granted.name, asked_at + granted.lease_ms).await {
+                Ok(_) => problems::clear(&subject),
+                Err(error) => problems::failed(
+                    &subject,
+                    &format!(
+                        "the tasks of volume {} will stop, as its lease cannot be renewed",
+                        granted.name
+                    ),
+                    &error,
+                ),
             }
         }
         Ok(())

@@ -171,7 +171,7 @@ impl ClusterVolumes {
                 volume.size_bytes = stored.image.size().unwrap_or_default();
                 images.push(Offer { index: opened.len(), assigned, stored, wanted });
             } else if claim.final_attempt == 0 {
-                rsync::check_host()?;
+                rsync::check_host().await?;
                 let directory = self.directory(stored.data);
                 volume.clock_ms = directory.clock_ms().await?;
                 volume.expected_bytes = directory.bytes_changed_since(0).await?;

@@ -25,8 +25,8 @@ const METADATA: [&str; 6] = [
 /// # Errors
 /// When tar is not installed.
 pub fn pack(directory: &Path) -> Result<Running, Error> {
-    let sandbox = TAR.confined(&["CAP_DAC_OVERRIDE"])?.arg("--ro-bind").arg(directory).arg("/volume");
-    sandbox.args(["tar", "--create", "--sparse", "--directory=/volume"]).args(METADATA).arg(".").spawn()
+    let sandbox = TAR.confined(&["CAP_DAC_OVERRIDE"])?.read_only(directory, "/volume");
+    sandbox.args(["--create", "--sparse", "--directory=/volume"]).args(METADATA).arg(".").spawn()
 }
 
 /// Unpacks an archive into a directory. One that `is_wrapped` has that directory itself, under the name `data`.
@@ -38,9 +38,8 @@ pub async fn unpack(
     directory: &Path,
     is_wrapped: bool,
 ) -> Result<(), Error> {
-    let sandbox =
-        TAR.confined(&WRITER)?.arg("--bind").arg(directory).args(["/volume/data", "--remount-ro", "/"]);
-    let tar = sandbox.args(["tar", "--extract", "--same-owner", "--same-permissions", "--directory"]);
+    let sandbox = TAR.confined(&WRITER)?.writable(directory, "/volume/data");
+    let tar = sandbox.args(["--extract", "--same-owner", "--same-permissions", "--directory"]);
     let tar = tar.arg(if is_wrapped { "/volume" } else { "/volume/data" }).args(METADATA);
     let mut running = tar.stdin(Stdio::piped()).spawn()?;
     let mut archive = std::pin::pin!(archive);

@@ -3,13 +3,15 @@
 mod open;
 
 use std::io::{PipeReader, PipeWriter};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use container_spec::mount::backup::{Keys, Retention};
 use serde::Deserialize;
 
 use crate::Error;
-use crate::tool::{BWRAP, RESTIC, Run, Running, SETPRIV};
+use crate::rsync::WRITER;
+use crate::tool::{RESTIC, Run, Running};
 
 /// What restic needs of the agent's environment to reach a store.
 const NETWORK_VARIABLES: [&str; 8] = [
@@ -22,6 +24,22 @@ const NETWORK_VARIABLES: [&str; 8] = [
     "SSL_CERT_FILE",
     "SSL_CERT_DIR",
 ];
+/// What it needs of the host for that: name servers, its own user, and the CAs as each distribution keeps them.
+const NETWORK_FILES: [&str; 13] = [
+    "/etc/resolv.conf",
+    "/etc/hosts",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/group",
+    "/etc/localtime",
+    "/etc/ssl/certs",
+    "/etc/ssl/cert.pem",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/pki/tls/certs",
+    "/etc/pki/ca-trust",
+    "/etc/ca-certificates",
+    "/var/lib/ca-certificates",
+];
 /// Marks a backup of files that were being written. It only makes the next one quick.
 const DRAFT: &str = "draft";
 /// Marks the backups of a volume that went on from earlier data.
@@ -29,12 +47,29 @@ const RESTORED: &str = "restored";
 /// Before the time, in milliseconds, that the backups of several volumes share.
 const INSTANT: &str = "instant=";
 
-/// Fails unless this host has the programs.
+/// Whether this host has the program.
+pub fn is_installed() -> bool {
+    RESTIC.find().is_ok()
+}
+
+/// Fails unless the program runs in its sandbox.
 ///
 /// # Errors
-/// What it lacks.
-pub fn check_host() -> Result<(), Error> {
-    [RESTIC, BWRAP, SETPRIV].iter().try_for_each(|tool| tool.find().map(drop))
+/// What this host lacks.
+pub async fn check_host() -> Result<(), Error> {
+    sandbox()?.arg("version").output().await.map(drop)
+}
+
+/// restic tells a stale lock by its process ID, so it keeps the host's. `CAP_SYS_ADMIN` is for the extended attributes
+/// `trusted.*`; the system calls that it would open stay closed.
+fn sandbox() -> Result<Run, Error> {
+    let named = ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().filter_map(std::env::var_os);
+    let authorities = named.flat_map(|paths| std::env::split_paths(&paths).collect::<Vec<_>>());
+    Ok(RESTIC
+        .confined(&[&WRITER[..], &["CAP_SYS_ADMIN"]].concat())?
+        .networked()
+        .show(NETWORK_FILES)
+        .show(authorities))
 }
 
 /// One backup.
@@ -92,6 +127,14 @@ pub struct Repository {
     cache: PathBuf,
 }
 
+fn create_private(directory: &Path) -> Result<(), Error> {
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(directory)
+        .map_err(Error::host("create", directory))
+}
+
 /// The ID of the backup that a program makes.
 async fn backup_id(mut running: Running, tolerated: &[i32]) -> Result<String, Error> {
     let mut printed = String::new();
@@ -115,8 +158,16 @@ impl Repository {
     }
 
     fn restic(&self) -> Result<Run, Error> {
-        let mut run =
-            RESTIC.supervised()?.arg("--repo").arg(&self.location).arg("--cache-dir").arg(&self.cache);
+        let mut run = sandbox()?.arg("--repo").arg(&self.location);
+        // On a full disk there may be no room for it.
+        run = match create_private(&self.cache) {
+            Ok(()) => run.writable(&self.cache, "/.cache").arg("--cache-dir=/.cache"),
+            Err(_) => run.arg("--no-cache"),
+        };
+        let folder = Path::new(&self.location);
+        if folder.is_absolute() && folder.exists() {
+            run = run.writable(folder, folder);
+        }
         run.command.envs(&self.keys.store).env(container_spec::mount::backup::PASSWORD, &self.keys.password);
         for name in NETWORK_VARIABLES {
             run.command.envs(std::env::var_os(name).map(|value| (name, value)));
@@ -129,8 +180,12 @@ impl Repository {
     /// # Errors
     /// restic's.
     pub async fn back_up(&self, parent: &Path, new: &NewBackup) -> Result<String, Error> {
-        let mut restic = self.restic()?.args(["backup", "--quiet", "--json", "--host", &new.owner]);
-        restic.command.current_dir(parent);
+        let restic = self
+            .restic()?
+            .read_only(&parent.join("data"), "/.volume/data")
+            .within("/.volume")
+            .args(["backup", "--quiet", "--json", "--host", &new.owner]);
+
         // Left to itself, restic may build on the draft of an interrupted backup, which lacks changes that no ctime tells of.
         let restic =
             restic.arg(new.parent.as_ref().map_or("--force".to_owned(), |id| format!("--parent={id}")));
@@ -274,7 +329,13 @@ impl Repository {
             "--include=/data",
             "--target",
         ]);
-        restore.arg(parent).args(keeps_holes().await.then_some("--sparse")).output().await?;
+        create_private(parent)?;
+        restore
+            .writable(parent, "/.volume")
+            .arg("/.volume")
+            .args(keeps_holes().await.then_some("--sparse"))
+            .output()
+            .await?;
         crate::tool::sync(parent).await
     }
 }

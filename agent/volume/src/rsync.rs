@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 
 use crate::Error;
-use crate::tool::{self, BWRAP, FIND, RSYNC, Run, Running};
+use crate::tool::{self, FIND, RSYNC, Run, Running};
 
 const CONFIG: &str = "[volume]\npath = /volume\nread only = yes\nuse chroot = no\nuid = 0\ngid = 0\nnumeric ids = yes\n\
                       munge symlinks = no\nreverse lookup = no\nforward lookup = no\nlog file = /dev/null\n";
@@ -32,12 +32,18 @@ const VANISHED: i32 = 24;
 const CLOCK_MARGIN_MS: u64 = 2000;
 const BUFFER: usize = 256 << 10;
 
-/// Fails unless this host has the programs.
+/// Whether this host has the programs.
+pub fn is_installed() -> bool {
+    RSYNC.find().is_ok() && FIND.find().is_ok()
+}
+
+/// Fails unless the programs run in their sandbox.
 ///
 /// # Errors
-/// What it lacks.
-pub fn check_host() -> Result<(), Error> {
-    [RSYNC, BWRAP, FIND].iter().try_for_each(|tool| tool.find().map(drop))
+/// What this host lacks.
+pub async fn check_host() -> Result<(), Error> {
+    FIND.find()?;
+    RSYNC.confined(&WRITER)?.arg("--version").output().await.map(drop)
 }
 
 /// The directory that is mirrored, here or on another host.
@@ -86,21 +92,22 @@ impl Directory {
     /// # Errors
     /// When the disk fails.
     pub async fn touch_changed_since(&self, since_ms: u64) -> Result<(), Error> {
-        let sandbox = FIND.confined(&["CAP_DAC_OVERRIDE", "CAP_FOWNER"])?.arg("--bind").arg(&self.path);
-        let find = find_changed(sandbox.arg("/volume/data"), since_ms);
+        let sandbox =
+            FIND.confined(&["CAP_DAC_OVERRIDE", "CAP_FOWNER"])?.writable(&self.path, "/volume/data");
+        let find = find_changed(sandbox, since_ms);
         let find = find.args(["-exec", "touch", "-a", "-c", "{}", "+", "-exec", "sync", "-d", "{}", "+"]);
         find.output().await.map(drop)
     }
 
     fn find(&self, since_ms: u64) -> Result<Run, Error> {
-        let sandbox = FIND.confined(&READER[..1])?.arg("--ro-bind").arg(&self.path).arg("/volume/data");
+        let sandbox = FIND.confined(&READER[..1])?.read_only(&self.path, "/volume/data");
         Ok(find_changed(sandbox, since_ms))
     }
 }
 
 /// Runs `find` over the files in the sandbox's `/volume/data` whose ctime is later. The caller adds the action.
 fn find_changed(sandbox: Run, since_ms: u64) -> Run {
-    let find = sandbox.args(["--chdir", "/volume", "find", "data", "-ignore_readdir_race", "-type", "f"]);
+    let find = sandbox.within("/volume").args(["data", "-ignore_readdir_race", "-type", "f"]);
     find.arg("-newerct").arg(format!("@{}", since_ms / 1000))
 }
 
@@ -131,9 +138,9 @@ pub async fn serve(source: &Directory, changed_since_ms: u64, stream: DuplexStre
     for (path, at) in
         [(&source.path, "/volume/data"), (&changed, "/volume/changed"), (&config, "/rsyncd.conf")]
     {
-        sandbox = sandbox.arg("--ro-bind").arg(path).arg(at);
+        sandbox = sandbox.read_only(path, at);
     }
-    let daemon = sandbox.args(["rsync", "--server", "--daemon", "--config=/rsyncd.conf", "."]);
+    let daemon = sandbox.args(["--server", "--daemon", "--config=/rsyncd.conf", "."]);
     connect(&mut daemon.stdin(Stdio::piped()).spawn()?, stream).await;
     Ok(())
 }
@@ -201,9 +208,8 @@ impl Mirror {
         how: &[&str],
         is_final: bool,
     ) -> Result<bool, Error> {
-        let sandbox = RSYNC.confined(&WRITER)?.arg("--bind").arg(&self.path).arg("/volume/data");
-        let rsync =
-            sandbox.args(["sh", "-c", KEEP_PIPES, "sh", "rsync", "--blocking-io", "--rsh", USE_PIPES]);
+        let sandbox = RSYNC.confined(&WRITER)?.writable(&self.path, "/volume/data");
+        let rsync = sandbox.through(KEEP_PIPES).args(["--blocking-io", "--rsh", USE_PIPES]);
         let rsync =
             rsync.args(["--archive", "--hard-links", "--acls", "--xattrs", "--sparse", "--numeric-ids"]);
         let mut rsync =

@@ -4,7 +4,10 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
+use std::sync::mpsc;
 
+use agent_runtime::capabilities::CapSet;
+use agent_runtime::process::confine::{Bind, Confinement};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
@@ -31,7 +34,7 @@ pub(crate) const RSYNC: Tool = Tool { program: "rsync", package: "rsync" };
 pub(crate) const FIND: Tool = Tool { program: "find", package: "findutils" };
 pub(crate) const RESTIC: Tool = Tool { program: "restic", package: "restic" };
 pub(crate) const TAR: Tool = Tool { program: "tar", package: "tar" };
-pub(crate) const BWRAP: Tool = Tool { program: "bwrap", package: "bubblewrap" };
+
 pub(crate) const SETPRIV: Tool = Tool { program: "setpriv", package: "util-linux" };
 
 impl Tool {
@@ -43,37 +46,25 @@ impl Tool {
 
     /// Runs it with the whole host in view.
     pub(crate) fn command(self) -> Result<Run, Error> {
-        Ok(Run::new(self, Command::new(self.find()?)))
+        Ok(Run::new(self.program, Command::new(self.find()?)))
     }
 
     /// Runs it with the whole host in view, for long: it dies with the agent.
     pub(crate) fn supervised(self) -> Result<Run, Error> {
-        // `bwrap --dev-bind / /` would remount every mount of the host, and fail if one is removed meanwhile.
         let mut command = Command::new(SETPRIV.find()?);
         command.args(["--pdeathsig", "KILL", "--no-new-privs"]).arg(self.find()?);
-        Ok(Run::new(self, command))
+        Ok(Run::new(self.program, command))
     }
 
-    /// Starts a sandbox for it, without a network and with only these capabilities. The caller adds its mounts and then
-    /// the command line.
+    /// Runs it in a sandbox, without a network and with only these capabilities. The caller adds what it is to see.
     pub(crate) fn confined(self, capabilities: &[&str]) -> Result<Run, Error> {
-        self.find()?;
-        let mut command = Command::new(BWRAP.find()?);
-        command.args([
-            "--die-with-parent",
-            "--new-session",
-            "--unshare-net",
-            "--unshare-pid",
-            "--unshare-ipc",
-        ]);
-        command.args(["--dev", "/dev", "--proc", "/proc", "--cap-drop", "ALL"]);
-        for path in SYSTEM {
-            command.args(["--ro-bind-try", path, path]);
-        }
-        for capability in capabilities {
-            command.args(["--cap-add", capability]);
-        }
-        Ok(Run::new(self, command))
+        let program = self.find()?;
+        let capabilities = CapSet(capabilities.iter().fold(0, |all, name| all | CapSet::named(name).0));
+        let mut run = Run::new(self.program, Command::new(&program));
+        run.confinement =
+            Some(Confinement { binds: Vec::new(), capabilities, directory: "/".into(), is_networked: false });
+        // It may be a link to elsewhere.
+        Ok(run.show(SYSTEM).show(program.canonicalize()))
     }
 }
 
@@ -82,13 +73,59 @@ impl Tool {
 pub(crate) struct Run {
     program: &'static str,
     pub(crate) command: Command,
+    confinement: Option<Confinement>,
 }
 
 impl Run {
-    fn new(tool: Tool, mut command: Command) -> Self {
+    fn new(program: &'static str, mut command: Command) -> Self {
         command.env_clear().env("PATH", PATH).env("LC_ALL", "C").kill_on_drop(true);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        Self { program: tool.program, command }
+        Self { program, command, confinement: None }
+    }
+
+    fn confine(mut self, change: impl FnOnce(&mut Confinement)) -> Self {
+        self.confinement.as_mut().map(change);
+        self
+    }
+
+    /// Lets a confined program read `source` at `target`.
+    pub(crate) fn read_only(self, source: &Path, target: impl Into<PathBuf>) -> Self {
+        self.confine(|sandbox| {
+            sandbox.binds.push(Bind { source: source.to_owned(), target: target.into(), is_writable: false })
+        })
+    }
+
+    /// Lets it write there too.
+    pub(crate) fn writable(self, source: &Path, target: impl Into<PathBuf>) -> Self {
+        self.confine(|sandbox| {
+            sandbox.binds.push(Bind { source: source.to_owned(), target: target.into(), is_writable: true })
+        })
+    }
+
+    /// Lets it read those of these paths that the host has.
+    pub(crate) fn show(self, paths: impl IntoIterator<Item: AsRef<Path>>) -> Self {
+        paths
+            .into_iter()
+            .filter(|path| path.as_ref().exists())
+            .fold(self, |run, path| run.read_only(path.as_ref(), path.as_ref()))
+    }
+
+    /// Sets its working directory.
+    pub(crate) fn within(self, directory: impl Into<PathBuf>) -> Self {
+        self.confine(|sandbox| sandbox.directory = directory.into())
+    }
+
+    /// See [`Confinement::is_networked`].
+    pub(crate) fn networked(self) -> Self {
+        self.confine(|sandbox| sandbox.is_networked = true)
+    }
+
+    /// Has a shell script start the program, as its `"$@"`. Comes before any argument.
+    pub(crate) fn through(self, script: &str) -> Self {
+        let shell = Self::new(self.program, Command::new("/bin/sh"));
+        Self { confinement: self.confinement, ..shell }
+            .args(["-c", script, "sh"])
+            .arg(self.command.as_std().get_program())
     }
 
     pub(crate) fn arg(mut self, argument: impl AsRef<OsStr>) -> Self {
@@ -114,14 +151,19 @@ impl Run {
     pub(crate) fn spawn(mut self) -> Result<Running, Error> {
         let arguments: Vec<&OsStr> = self.command.as_std().get_args().collect();
         tracing::debug!(program = self.program, ?arguments, "running a program");
-        let mut child = self.command.spawn().map_err(Error::host("run", Path::new(self.program)))?;
+        let (parent, dropped) = mpsc::channel();
+        let spawned = match self.confinement {
+            Some(confinement) => spawn_confined(self.command, confinement, dropped),
+            None => self.command.spawn(),
+        };
+        let mut child = spawned.map_err(Error::host("run", Path::new(self.program)))?;
         if let Some(pid) = child.id() {
             // It must not inherit the agent's protection from the OOM killer. This fails if it has ended already.
             let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "0");
         }
         let (say, said) = watch::channel(String::new());
         tokio::spawn(tail(child.stderr.take(), say));
-        Ok(Running { program: self.program, child, said })
+        Ok(Running { program: self.program, child, said, _parent: parent })
     }
 
     /// Runs it to its end, and answers what it printed.
@@ -135,12 +177,32 @@ impl Run {
     }
 }
 
+/// Spawns from a new thread, which lasts until the sender of `dropped` is.
+fn spawn_confined(
+    mut command: Command,
+    confinement: Confinement,
+    dropped: mpsc::Receiver<()>,
+) -> std::io::Result<Child> {
+    let runtime = tokio::runtime::Handle::current();
+    let (result, spawned) = mpsc::channel();
+    std::thread::Builder::new().name("sandbox".into()).spawn(move || {
+        let _runtime = runtime.enter();
+        let child = confinement.enter(command.as_std_mut()).and_then(|_entered| command.spawn());
+        // It holds the ends of the program's pipes.
+        drop(command);
+        result.send(child).ok().and_then(|()| dropped.recv().ok())
+    })?;
+    spawned.recv().map_err(std::io::Error::other)?
+}
+
 /// A program that runs. Dropping it kills the program.
 #[derive(Debug)]
 pub struct Running {
     program: &'static str,
     child: Child,
     said: watch::Receiver<String>,
+    /// Keeps the thread that has started a confined program.
+    _parent: mpsc::Sender<()>,
 }
 
 impl Running {
@@ -253,5 +315,33 @@ mod tests {
     fn a_missing_program_is_named_with_its_package() {
         let error = Tool { program: "no-such-program", package: "its-package" }.find().unwrap_err();
         assert!(error.to_string().contains("no-such-program") && error.to_string().contains("its-package"));
+    }
+
+    #[tokio::test]
+    async fn a_confined_program_reaches_only_what_it_was_given() {
+        let dir = tempfile::tempdir().unwrap();
+        let run = async |script: &str| {
+            let sandbox = FIND.confined(&["CAP_CHOWN", "CAP_MKNOD", "CAP_SYS_ADMIN"]).unwrap();
+            sandbox
+                .writable(dir.path(), "/volume")
+                .read_only(dir.path(), "/source")
+                .through(script)
+                .output()
+                .await
+        };
+        assert_eq!(run("echo $$ >/volume/f; chown 999 /volume/f; cat /source/f").await.unwrap(), "1\n");
+        for script in [
+            "cat /etc/passwd",
+            "touch /source/g",
+            "touch /usr/g",
+            "touch /g",
+            "chmod 666 /dev/null",
+            "chmod 600 /volume/f",
+            "mknod /volume/zero c 1 5 && head -c 1 /volume/zero",
+            "mount -o remount,bind,rw /source",
+            "test -w /proc/sys/kernel/core_pattern",
+        ] {
+            assert!(run(script).await.is_err(), "{script}");
+        }
     }
 }

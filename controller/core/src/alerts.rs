@@ -1,4 +1,5 @@
-//! Decides when a finding has lasted long enough to fire, and has been gone long enough to resolve.
+//! Decides when a finding has lasted long enough to fire, and has been gone long enough to resolve. One that keeps coming
+//! back fires too: from its third appearance on, the times add up.
 //!
 //! Only these two decisions are written to the log. The timers live in the leader's memory: a new leader starts them
 //! again, which delays a message and never repeats one.
@@ -17,6 +18,10 @@ use crate::{
 
 /// More findings than this wait until others have resolved.
 pub(crate) const MAX_FIRING: usize = 1000;
+/// From this appearance on, a finding counts as recurring.
+const RECURRING: u32 = 3;
+/// A finding is forgotten when it has been gone for so many of the alerts' delays.
+const MEMORY_IN_DELAYS: u32 = 10;
 
 impl State {
     /// Alerts, receivers and silences.
@@ -31,6 +36,15 @@ impl State {
 pub struct Timers {
     appeared: BTreeMap<String, Duration>,
     vanished: BTreeMap<String, Duration>,
+    earlier: BTreeMap<String, Appearances>,
+}
+
+/// Those of one finding that were each too short to fire.
+#[derive(Clone, Copy, Debug, Default)]
+struct Appearances {
+    count: u32,
+    total: Duration,
+    last_ended: Duration,
 }
 
 impl Timers {
@@ -45,6 +59,11 @@ impl Timers {
         let alerting = state.alerting();
         let firing: BTreeMap<_, _> = alerting.firing().map(|alert| (alert.finding.key(), alert)).collect();
         let previous = std::mem::take(self);
+        self.earlier = previous.earlier;
+        self.earlier.retain(|key, earlier| {
+            !firing.contains_key(key)
+                && uptime.saturating_sub(earlier.last_ended) < MEMORY_IN_DELAYS * alerting.delay()
+        });
         let mut present = BTreeSet::new();
         let mut fired = Vec::new();
         for finding in findings.iter().filter(|finding| finding.severity > Severity::Info) {
@@ -61,9 +80,22 @@ impl Timers {
                         since: finding.since.or(Some(now.minus(lasted))),
                         ..finding.clone()
                     });
+                } else if let Some(earlier) = self.earlier.get(&key)
+                    && earlier.count + 1 >= RECURRING
+                    && earlier.total + lasted >= alerting.delay()
+                {
+                    let summary =
+                        format!("{} ({} times in a short while)", finding.summary, earlier.count + 1);
+                    fired.push(Finding { summary, ..finding.clone() });
                 }
                 self.appeared.insert(key, since);
             }
+        }
+        for (key, since) in previous.appeared.into_iter().filter(|(key, _)| !present.contains(key)) {
+            let earlier = self.earlier.entry(key).or_default();
+            earlier.count += 1;
+            earlier.total += uptime.saturating_sub(since);
+            earlier.last_ended = uptime;
         }
         let mut resolved = Vec::new();
         for (key, alert) in firing.into_iter().filter(|(key, _)| !present.contains(key)) {

@@ -69,6 +69,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::SetLostAfter { seconds } => cluster::set_lost_after(state, *seconds),
         Command::SetFloatingAddresses { addresses } => cluster::set_floating_addresses(state, addresses),
         Command::SetAbsence { hours } => cluster::set_absence(state, *hours),
+        Command::ChangeUnderlay(change) => cluster::change_underlay(state, change),
         Command::SetStrictDefaults { strict } => cluster::set_strict_defaults(state, *strict),
         Command::LocateVolumes { volumes } => volume::locate(state, volumes),
         Command::ForgetVolume { stack, name } => volume::forget(state, stack, name),

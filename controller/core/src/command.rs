@@ -181,6 +181,8 @@ pub enum Command {
         /// Whether they do.
         strict: bool,
     },
+    /// Changes how traffic between nodes is encrypted.
+    ChangeUnderlay(crate::underlay::Change),
     /// Records where volumes of a stack are. Refused as a whole when one does not have the epoch that comes next.
     LocateVolumes {
         /// Their records.

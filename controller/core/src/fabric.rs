@@ -8,6 +8,8 @@
 //! What changed between two versions of the State is found once for all nodes, from what was touched, and is sorted by
 //! network. A node's share then costs no more than what changed on its own networks, however large the cluster is.
 
+mod node;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -15,27 +17,14 @@ use std::{
 
 use container_spec::{placeholder, task::STACK_LABEL};
 
+pub use self::node::FabricNode;
 use crate::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
-    object::{AttachedContainer, INGRESS, Network, NetworkAddress, Node, NodeStatus, Service, Task},
+    object::{AttachedContainer, INGRESS, Network, NetworkAddress, NodeStatus, Service, Task},
     spec::PublishedPort,
     state::{EVERYWHERE, State},
+    underlay::Underlay,
 };
-
-/// Where packets for the tasks of a node go.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FabricNode {
-    /// The node.
-    pub id: NodeId,
-    /// 1 to 65535, of no other node.
-    pub number: u16,
-    /// IP address at which other nodes reach it with packets of containers.
-    pub data_address: String,
-    /// Its own on the network `ingress`.
-    pub addresses: Vec<NetworkAddress>,
-    /// X25519 public key.
-    pub tunnel_key: Vec<u8>,
-}
 
 /// What a service is on one network.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +86,8 @@ pub struct FabricTask {
 /// What turns what a node knows into what it has to know. Nothing is in both lists of a kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FabricDiff {
+    /// `None`: as before.
+    pub underlay: Option<Underlay>,
     /// New or changed.
     pub nodes: Vec<FabricNode>,
     /// Gone from the cluster.
@@ -128,12 +119,14 @@ impl FabricDiff {
 pub fn fabric(state: &State, node: &NodeId) -> FabricDiff {
     let nodes = state.nodes().filter_map(|node| fabric_node(state, &node.id)).collect();
     let nothing = Sight { state, places: BTreeSet::new() };
-    FabricChanges { nodes, ..FabricChanges::default() }.compare(&nothing, &Sight::of(state, *node))
+    FabricChanges { underlay: Some(Underlay::of(state)), nodes, ..FabricChanges::default() }
+        .compare(&nothing, &Sight::of(state, *node))
 }
 
 /// What changed between two versions of the State, for all nodes.
 #[derive(Debug, Default)]
 pub struct FabricChanges {
+    underlay: Option<Underlay>,
     nodes: Vec<FabricNode>,
     removed_nodes: Vec<NodeId>,
     services: BTreeMap<NetworkId, Vec<ServiceId>>,
@@ -148,7 +141,11 @@ impl FabricChanges {
         let mut touched = Touched::since(old, new).unwrap_or_else(|| Touched::all([old, new]));
         let mut changes = Self::default();
         // A task that changes touches its node and its service, which are mostly what they were.
-        for id in touched.nodes.into_iter().filter(|id| !is_same(old.node(id), new.node(id))) {
+        touched.nodes.retain(|id| !is_same(old.node(id), new.node(id)));
+        if !touched.nodes.is_empty() || !is_same(old.cluster.as_ref(), new.cluster.as_ref()) {
+            changes.underlay = Some(Underlay::of(new)).filter(|underlay| *underlay != Underlay::of(old));
+        }
+        for id in touched.nodes {
             sort(
                 fabric_node(old, &id).as_ref(),
                 fabric_node(new, &id),
@@ -193,6 +190,7 @@ impl FabricChanges {
         let known = was.networks();
         let needed = is.networks();
         let mut diff = FabricDiff {
+            underlay: self.underlay.clone(),
             nodes: self.nodes.clone(),
             removed_nodes: self.removed_nodes.clone(),
             networks: needed.difference(&known).filter_map(|id| is.state.network(id).cloned()).collect(),
@@ -379,18 +377,6 @@ fn hostname(state: &State, task: &Task) -> String {
 
 fn mesh_ports(ports: &[PublishedPort]) -> Vec<PublishedPort> {
     ports.iter().filter(|port| port.is_mesh()).copied().collect()
-}
-
-impl FabricNode {
-    fn of(node: &Node) -> Self {
-        Self {
-            id: node.id,
-            number: node.number,
-            data_address: node.description.data_address.clone(),
-            addresses: node.addresses.clone(),
-            tunnel_key: node.description.tunnel_key.clone(),
-        }
-    }
 }
 
 impl FabricName {

@@ -11,12 +11,12 @@ use crate::{
     object::{Controller, INGRESS_OPTION, NodeDescription, StackStep, alert::AlertChange},
     protection, registry,
     state::State,
-    trust,
+    trust, underlay,
 };
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 14;
+pub const GENERATION: u32 = 15;
 
 /// The first generation that knows colocation, hooks, Compose's names, the runs of jobs, and draining before scaling down.
 pub const COMPOSE: u32 = 14;
@@ -67,6 +67,7 @@ impl Command {
             Self::ChangeRegistry { .. } | Self::ChangeTrust { .. } | Self::FollowTag { .. } => {
                 registry::GENERATION
             }
+            Self::ChangeUnderlay(_) => underlay::GENERATION,
             Self::EndCanary { .. } => 10,
             Self::ChangeProtection { change, .. } => match **change {
                 ProtectionChange::SetPolicy(_) => protection::GENERATION,
@@ -116,6 +117,7 @@ impl NodeDescription {
     #[must_use]
     pub fn generation(&self) -> u32 {
         match (self.disk_percent, self.clock_ahead_minutes, self.generic.is_empty()) {
+            _ if self.clone().kept_since(COMPOSE) != *self => underlay::GENERATION,
             _ if self.lacks_btrfs => protection::GENERATION,
             _ if self.runs_32_bit => 11,
             _ if self.max_tasks != 0 => 10,
@@ -129,6 +131,13 @@ impl NodeDescription {
     /// Without what a controller of an earlier generation would lose.
     #[must_use]
     pub fn kept_since(mut self, generation: u32) -> Self {
+        if generation < underlay::GENERATION {
+            self.cannot_copy_volumes = false;
+            self.cannot_back_up = false;
+            self.public_address = None;
+            self.is_outbound_only = false;
+            self.host_id.clear();
+        }
         self.lacks_btrfs &= generation >= protection::GENERATION;
         self.runs_32_bit &= generation >= 11;
         if generation < 10 {

@@ -2,6 +2,7 @@
 
 mod hosts;
 mod images;
+mod network;
 mod protection;
 mod routes;
 mod services;
@@ -20,15 +21,19 @@ use crate::{
     state::State,
     text::one_line,
     time::Timestamp,
+    underlay::NodeHealth,
 };
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 26] = [
+pub const CHECKS: [&str; 31] = [
     "no-leader",
     "recovery",
     "many-nodes-down",
     "node-down",
     "controller-down",
+    "node-address",
+    "network-path",
+    "node-setup",
     "volume-lost",
     "disk",
     "deploy-failed",
@@ -49,6 +54,8 @@ pub const CHECKS: [&str; 26] = [
     "no-backup",
     "image-copy",
     "follow",
+    "encryption",
+    "slow-network",
     "alert-delivery",
 ];
 
@@ -69,6 +76,8 @@ pub struct Observed {
     pub follow_problems: BTreeMap<ServiceId, String>,
     /// Why the last request to a receiver failed, by its name.
     pub receiver_errors: BTreeMap<String, String>,
+    /// Of the nodes that have a session.
+    pub nodes: BTreeMap<NodeId, NodeHealth>,
 }
 
 /// The requests to a route.
@@ -86,6 +95,7 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     let mut report = Report { state, observed, now, findings: Vec::new(), stranded: BTreeMap::new() };
     services::check(&mut report);
     hosts::check(&mut report);
+    network::check(&mut report);
     routes::check(&mut report);
     volumes::check(&mut report);
     protection::check(&mut report);
@@ -103,6 +113,16 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
         (Reverse(finding.severity), rank, finding.object.clone())
     });
     findings
+}
+
+/// What follows from one node's own report.
+#[must_use]
+pub fn findings_of_node(state: &State, node: NodeId, health: NodeHealth, now: Timestamp) -> Vec<Finding> {
+    let observed = Observed { nodes: [(node, health)].into(), ..Observed::default() };
+    let mut report =
+        Report { state, observed: &observed, now, findings: Vec::new(), stranded: BTreeMap::new() };
+    network::check_reports(&mut report);
+    report.findings
 }
 
 struct Report<'a> {

@@ -59,6 +59,7 @@ pub mod steering;
 mod text;
 pub mod time;
 pub mod trust;
+pub mod underlay;
 pub mod volume;
 
 pub use self::{

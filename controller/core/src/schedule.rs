@@ -4,6 +4,7 @@
 //! revision of a service are alike, so they are placed as a group. Tasks of services that are everywhere have their
 //! node already; whether it takes them is asked here, too.
 
+mod ability;
 mod balance;
 mod choose;
 mod data;
@@ -13,6 +14,7 @@ mod turn;
 
 use std::{collections::BTreeSet, sync::Arc};
 
+pub use self::ability::Ability;
 pub(crate) use self::filter::unavailability;
 pub use self::{balance::misplaced, filter::Reason, turn::turns};
 use self::{

@@ -104,6 +104,7 @@ impl State {
     pub(crate) fn controllers_changed(&mut self) {
         let changed = self.nodes().filter(|node| node.is_manager != self.is_manager(node));
         for node in changed.map(|node| Node::clone(node)).collect::<Vec<_>>() {
+            self.index.nodes.touch(node.id, self.version);
             self.nodes.insert_mut(node.id, Arc::new(Node { is_manager: !node.is_manager, ..node }));
         }
         self.index.placement = self.version;

@@ -17,6 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// URL, headers and template together.
 const MAX_BYTES: usize = 32 << 10;
 const MAX_HEADERS: usize = 32;
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
 
 /// Why a receiver did not get a message.
@@ -30,6 +31,8 @@ pub(super) enum SendError {
     Request(String),
     #[error("it answered {0}")]
     Status(StatusCode),
+    #[error("it answered {0}, and asks for a pause of {seconds} s", seconds = .1.as_secs())]
+    RateLimited(StatusCode, Duration),
 }
 
 impl SendError {
@@ -129,6 +132,9 @@ impl Endpoint {
         let response = request.headers(self.header_map().unwrap_or_default()).send().await.map_err(failed)?;
         match response.status() {
             status if status.is_success() => Ok(()),
+            status if let Some(pause) = retry_after(response.headers()) => {
+                Err(SendError::RateLimited(status, pause))
+            }
             status => Err(SendError::Status(status)),
         }
     }
@@ -141,6 +147,21 @@ impl Endpoint {
     }
 }
 
+/// The header has seconds or a date.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(http::header::RETRY_AFTER)?.to_str().ok()?.trim();
+    let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    let until_date = || {
+        jiff::fmt::rfc2822::parse(text)
+            .ok()?
+            .timestamp()
+            .duration_since(jiff::Timestamp::now())
+            .try_into()
+            .ok()
+    };
+    Some(seconds.or_else(until_date)?.min(MAX_RETRY_AFTER))
+}
+
 fn purpose(name: &str) -> String {
     format!("alert receiver {name}")
 }
@@ -148,6 +169,18 @@ fn purpose(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date_and_at_most_an_hour() {
+        let seconds = |text: &str| {
+            retry_after(&HeaderMap::from_iter([(http::header::RETRY_AFTER, text.parse().unwrap())]))
+                .map(|pause| pause.as_secs())
+        };
+        assert_eq!(
+            ["300", "1.5", "Fri, 01 Jan 2100 00:00:00 GMT", "-1", "soon"].map(seconds),
+            [Some(300), Some(1), Some(3600), None, None]
+        );
+    }
 
     #[test]
     fn alertmanager_is_named_with_or_without_its_path() {

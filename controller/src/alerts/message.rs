@@ -59,7 +59,12 @@ pub(super) fn of(
     alerts: &[&Alert],
     now: Timestamp,
 ) -> Result<Message, String> {
-    let text = alerts.iter().map(|alert| lines(alert)).collect::<Vec<_>>().join("\n");
+    let text = alerts
+        .iter()
+        .map(|alert| lines(alert))
+        .chain([format!("(cluster {cluster:.12})")])
+        .collect::<Vec<_>>()
+        .join("\n");
     Ok(match kind {
         ReceiverKind::Heartbeat => Message { method: Method::GET, headers: Vec::new(), body: String::new() },
         ReceiverKind::Webhook => {

@@ -3,6 +3,7 @@
 use controller_core::Cluster;
 use controller_core::control::LEASE;
 use controller_core::object::ABSENCE;
+use controller_core::underlay::Underlay;
 use proto::v1;
 
 use crate::context::Context;
@@ -25,5 +26,6 @@ pub(super) fn get(context: &Context) -> v1::GetClusterResponse {
         lost_after_seconds: u32::try_from(lease.as_secs()).unwrap_or(u32::MAX),
         certificate_expiry_hours: u32::try_from(absence.as_secs() / 3600).unwrap_or(u32::MAX),
         strict_defaults: state.cluster().is_some_and(|cluster| cluster.strict_defaults),
+        underlay: Some(crate::convert::underlay::to_wire(&Underlay::of(&state))),
     }
 }

@@ -1,5 +1,6 @@
 //! The service ClusterStatus: how the cluster is, who is asking, and when to look again.
 
+mod addresses;
 mod alert;
 mod event;
 
@@ -68,6 +69,24 @@ impl ClusterStatus for ObserveApi {
             is_stale,
             findings,
         }))
+    }
+
+    async fn get_node_health(
+        &self,
+        request: Request<v1::GetNodeHealthRequest>,
+    ) -> Result<Response<v1::GetNodeHealthResponse>, Status> {
+        let v1::GetNodeHealthRequest { node, wait } = request.into_inner();
+        let id = super::node::find(&self.0.store.state(), &node)?.id;
+        Ok(Response::new(crate::node_health::describe(&self.0, id, wait).await))
+    }
+
+    async fn explain_addresses(
+        &self,
+        request: Request<v1::ExplainAddressesRequest>,
+    ) -> Result<Response<v1::ExplainAddressesResponse>, Status> {
+        let warnings =
+            addresses::explain(&self.0, &request.into_inner().services.into_iter().collect()).await;
+        Ok(Response::new(v1::ExplainAddressesResponse { warnings }))
     }
 
     async fn get_caller(

@@ -229,6 +229,20 @@ impl Steer for SteerApi {
         Ok(Response::new(v1::SetStrictDefaultsResponse {}))
     }
 
+    async fn set_underlay(
+        &self,
+        request: Request<v1::SetUnderlayRequest>,
+    ) -> Result<Response<v1::SetUnderlayResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let change = convert::underlay::change(request.get_ref()).map_err(ApiError::from)?;
+        self.context
+            .store
+            .propose_as(&caller, Command::ChangeUnderlay(change))
+            .await
+            .map_err(ApiError::from)?;
+        Ok(Response::new(v1::SetUnderlayResponse {}))
+    }
+
     async fn set_certificate_expiry(
         &self,
         request: Request<v1::SetCertificateExpiryRequest>,

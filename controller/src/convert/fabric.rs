@@ -11,6 +11,7 @@ use super::{network, spec};
 /// What an agent has to learn.
 pub(crate) fn fabric(diff: &FabricDiff) -> v1::Fabric {
     v1::Fabric {
+        underlay: diff.underlay.as_ref().map(super::underlay::to_wire),
         nodes: diff.nodes.iter().map(node).collect(),
         removed_nodes: texts(&diff.removed_nodes),
         networks: diff.networks.iter().map(|network| fabric_network(network)).collect(),
@@ -38,6 +39,12 @@ fn node(node: &FabricNode) -> v1::FabricNode {
         address: address(IpAddr::is_ipv4),
         tunnel_key: node.tunnel_key.clone(),
         ipv6_address: address(IpAddr::is_ipv6),
+        public_address: node.public_address.map(|address| address.to_string()).unwrap_or_default(),
+        api_port: node.api_port.into(),
+        is_current: node.is_current,
+        is_outbound_only: node.is_outbound_only,
+        is_manager: node.is_manager,
+        zone: node.zone.clone(),
     }
 }
 

@@ -54,6 +54,15 @@ pub(crate) fn description(register: v1::Register, now: Timestamp) -> Result<Node
         max_tasks: register.max_tasks,
         runs_32_bit: register.runs_32_bit,
         lacks_btrfs: register.lacks_btrfs,
+        cannot_copy_volumes: register.cannot_copy_volumes,
+        cannot_back_up: register.cannot_back_up,
+        host_id: match register.host_secret.as_str() {
+            "" => String::new(),
+            secret => crate::ca::fingerprint(secret.as_bytes()),
+        },
+        // The session finds these out.
+        public_address: None,
+        is_outbound_only: false,
     })
 }
 
@@ -143,7 +152,7 @@ fn text(field: &str, text: String) -> Result<String, SpecError> {
 }
 
 /// Words for people may be long (a registry's answer): their beginning will do.
-fn cut(mut text: String) -> String {
+pub(super) fn cut(mut text: String) -> String {
     if text.len() > MAX_TEXT {
         text.truncate(text.floor_char_boundary(MAX_TEXT - 3));
         text.push('\u{2026}');

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use controller_core::{Command, NodeDescription, NodeId, State, TaskStatus};
+use parking_lot::Mutex;
 use proto::v1::{self, session_request::Message as Up};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -14,6 +15,7 @@ use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
+use crate::node_health::Observation;
 
 /// The shortest time between two messages of one agent: it batches reports for
 /// 50 ms anyway, so an agent in order never waits.
@@ -23,6 +25,7 @@ pub(super) async fn run(
     context: &Context,
     node: NodeId,
     requests: &mut Streaming<v1::SessionRequest>,
+    observation: &Mutex<Observation>,
 ) -> Result<(), Status> {
     let mut clock_write = JoinSet::new();
     while let Some(request) = requests.message().await? {
@@ -48,6 +51,7 @@ pub(super) async fn run(
                 context.leader.report(node, statuses);
             }
             Some(Up::Usage(sample)) => context.usage.receive(&context.store.state(), node, sample),
+            Some(Up::Health(report)) => observation.lock().report = Some(convert::underlay::bounded(report)),
             Some(Up::Register(_)) => {
                 return Err(ApiError::Protocol("a session has one Register, its first message").into());
             }

@@ -1,5 +1,6 @@
 //! One session from its first message to its end.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +12,11 @@ use proto::v1::{self, session_request::Message as Up, session_response::Message 
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 use tracing::Instrument as _;
 
 use super::registry::{Registration, Sessions};
-use super::{inbound, outbound};
+use super::{inbound, outbound, reach};
 use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
@@ -34,17 +35,18 @@ pub(super) fn open(
     context: &Context,
     sessions: &Arc<Sessions>,
     node: NodeId,
-    requests: Streaming<v1::SessionRequest>,
+    request: Request<Streaming<v1::SessionRequest>>,
 ) -> Result<ReceiverStream<Result<v1::SessionResponse, Status>>, ApiError> {
     if !context.store.status().leading {
         return Err(ApiError::NotLeading);
     }
+    let source = request.extensions().get::<crate::tls::Peer>().map(|peer| peer.address.ip().to_canonical());
     let (sender, answers) = mpsc::channel(BUFFERED);
     let context = context.clone();
     let sessions = Arc::clone(sessions);
     let session = async move {
         let end = tokio::select! {
-            end = run(&context, &sessions, node, requests, &sender) => end,
+            end = run(&context, &sessions, node, source, request.into_inner(), &sender) => end,
             () = context.closing.closed() => Err(ApiError::ShuttingDown.into()),
         };
         match end {
@@ -65,6 +67,7 @@ async fn run(
     context: &Context,
     sessions: &Arc<Sessions>,
     node: NodeId,
+    source: Option<IpAddr>,
     mut requests: Streaming<v1::SessionRequest>,
     sender: &Sender,
 ) -> Result<(), Status> {
@@ -77,7 +80,9 @@ async fn run(
     };
     let inventory = register.inventory.take().map(convert::inventory::inventory);
     let metrics_address = register.metrics_address.parse().ok();
-    let description = convert::description(register, clock()).map_err(ApiError::from)?;
+    let local = std::mem::take(&mut register.local_address);
+    let mut description = convert::description(register, clock()).map_err(ApiError::from)?;
+    reach::complete(context, node, &mut description, source, &local);
     let generation = description.generation();
     let is_cut = context.store.state().behind(generation).is_some();
     let description = description.kept_since(context.store.state().generation());
@@ -94,6 +99,7 @@ async fn run(
         lease_ms: milliseconds(lease),
         controllers: addresses(&context.store.state()),
         usage_interval_ms: milliseconds(crate::usage::INTERVAL),
+        takes_health: true,
     };
     let welcome = v1::SessionResponse { message: Some(Down::Welcome(welcome)) };
     if sender.send(Ok(welcome)).await.is_err() {
@@ -118,8 +124,10 @@ async fn serve(
 ) -> Result<(), Status> {
     let serial = registration.serial();
     let round = registration.round();
+    let observation = context.observations.begin(node);
     tokio::select! {
-        end = inbound::run(context, node, requests) => end,
+        end = inbound::run(context, node, requests, &observation) => end,
+        never = Box::pin(reach::watch(context, node, &observation)) => match never {},
         end = outbound::run(context, node, serial, &round, sender) => Ok(end?),
         () = registration.superseded() => Err(ApiError::Superseded.into()),
         () = stops_leading(context) => Err(ApiError::NotLeading.into()),

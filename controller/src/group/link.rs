@@ -129,7 +129,7 @@ fn marked<T>(message: T, own: &Own) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(INCARNATION, own.incarnation.into());
     // One that cannot stand there cannot be dialled either.
-    if let Ok(address) = own.address.parse() {
+    if let Ok(address) = own.address.borrow().parse() {
         request.metadata_mut().insert(ADDRESS, address);
     }
     request

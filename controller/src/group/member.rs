@@ -87,7 +87,7 @@ async fn perform(context: &Context, step: Step) {
 
 fn is_described(context: &Context, state: &State, own: u64) -> bool {
     let is_right = |known: &Controller| {
-        (&known.name, &known.address) == (&context.own.name, &context.own.address)
+        (&known.name, &known.address) == (&context.own.name, &*context.own.address.borrow())
             && known.root == fingerprint(&context.ca.root_der())
             && known.release == Release::own()
     };
@@ -98,7 +98,7 @@ fn is_described(context: &Context, state: &State, own: u64) -> bool {
 /// Tells the cluster where this controller is and which root it has, by itself or through the leader.
 async fn describe(context: &Context, number: u64) {
     let name = context.own.name.clone();
-    let address = context.own.address.clone();
+    let address = context.own.address.borrow().clone();
     let root = fingerprint(&context.ca.root_der());
     let status = context.store.status();
     let outcome = if status.leading {

@@ -56,6 +56,14 @@ impl NodeEntry for NodeEntryApi {
         Ok(Response::new(v1::CompleteJoinResponse { is_manager: node.promoted }))
     }
 
+    async fn check_join(
+        &self,
+        request: Request<v1::CheckJoinRequest>,
+    ) -> Result<Response<v1::GetNodeHealthResponse>, Status> {
+        let id = known_node(&self.0, request.extensions())?;
+        Ok(Response::new(crate::node_health::describe(&self.0, id, true).await))
+    }
+
     async fn cancel_join(
         &self,
         request: Request<v1::CancelJoinRequest>,

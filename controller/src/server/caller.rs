@@ -18,6 +18,8 @@ use crate::tls::{Peer, VerifiedPeer};
 const CALLER: HeaderName = HeaderName::from_static("roadstead-caller");
 
 const LATE: &str = " late";
+/// `IP:PORT` from which the caller has connected.
+const SOURCE: HeaderName = HeaderName::from_static("roadstead-source");
 
 /// Marks a call that another controller passed on.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +34,9 @@ pub(super) fn state_caller(parts: &mut Parts) {
     });
     let value = text.and_then(|text| HeaderValue::from_str(&text).ok());
     parts.headers.insert(CALLER, value.unwrap_or(HeaderValue::from_static("-")));
+    let source =
+        parts.extensions.get::<Peer>().and_then(|peer| HeaderValue::from_str(&peer.address.to_string()).ok());
+    parts.headers.insert(SOURCE, source.unwrap_or(HeaderValue::from_static("-")));
 }
 
 fn read(value: &HeaderValue) -> Option<VerifiedPeer> {
@@ -49,7 +54,8 @@ fn recognise(request: &mut http::Request<Body>) {
     if peer.verified.as_ref().is_none_or(|peer| peer.name.role != Role::Controller || peer.late) {
         return;
     }
-    let peer = Peer { address: peer.address, verified: read(&value).map(Arc::new) };
+    let source = request.headers().get(SOURCE).and_then(|source| source.to_str().ok()?.parse().ok());
+    let peer = Peer { address: source.unwrap_or(peer.address), verified: read(&value).map(Arc::new) };
     request.extensions_mut().insert(peer);
     request.extensions_mut().insert(Forwarded);
 }

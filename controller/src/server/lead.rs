@@ -98,7 +98,8 @@ where
         let stale = needs != Needs::Leader && request.headers().contains_key(STALE);
         // A follower does not know which controllers are down, and would call the cluster healthy.
         let is_for_leader =
-            request.uri().path().ends_with("/GetStatus") && self.context.store.status().leader.is_some();
+            ["/GetStatus", "/GetNodeHealth"].iter().any(|method| request.uri().path().ends_with(method))
+                && self.context.store.status().leader.is_some();
         if needs == Needs::Nobody || stale && !is_for_leader {
             return Box::pin(self.inner.call(request));
         }

@@ -2,6 +2,7 @@
 
 mod backup;
 mod certificates;
+mod encryption;
 mod floating;
 mod lock;
 mod membership;
@@ -101,6 +102,9 @@ pub struct Changes {
     /// (initially none)
     #[arg(long, group = "changes", value_name = "IP,...", value_delimiter = ',')]
     floating_address: Option<Vec<String>>,
+    /// Settings for the traffic between nodes.
+    #[command(flatten)]
+    encryption: encryption::Settings,
     /// Settings for routes.
     #[command(flatten)]
     routing: routing::Settings,
@@ -125,11 +129,16 @@ struct ClusterRow {
     lost_after_seconds: u32,
     certificate_expiry_hours: u32,
     strict_defaults: bool,
+    encryption: &'static str,
+    trusted_networks: Vec<String>,
 }
 
 impl From<GetClusterResponse> for ClusterRow {
     fn from(cluster: GetClusterResponse) -> Self {
+        let underlay = cluster.underlay.unwrap_or_default();
         Self {
+            encryption: encryption::name(underlay.encryption()),
+            trusted_networks: underlay.trusted_networks,
             id: cluster.id,
             controller: cluster.controller_id,
             leader: cluster.leader_id,
@@ -191,7 +200,7 @@ struct Token {
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Init(args) => membership::init(global, args).await?,
-        Command::Join(args) => membership::join(global, args).await?,
+        Command::Join(args) => return membership::join(global, args).await,
         Command::Leave { force } => membership::leave(global, force).await?,
         Command::Backup(args) => backup::run(global, args).await?,
         Command::RenewCertificates(args) => certificates::renew(global, args).await?,
@@ -200,8 +209,15 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::RotateRoot { detach } => rotation::run(global, detach).await?,
         Command::Routing { root_certificate } => routing::show(global, root_certificate).await?,
         Command::Update(changes) => {
-            let Changes { lost_after, cert_expiry, autolock, strict_defaults, floating_address, routing } =
-                *changes;
+            let Changes {
+                lost_after,
+                cert_expiry,
+                autolock,
+                strict_defaults,
+                floating_address,
+                encryption,
+                routing,
+            } = *changes;
             routing::update(global, routing).await?;
             if let Some(seconds) = lost_after {
                 let mut steer = super::steer(global).await?;
@@ -221,6 +237,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             if let Some(addresses) = floating_address {
                 floating::update(global, addresses).await?;
             }
+            encryption::update(global, encryption).await?;
         }
         Command::UnlockKey { rotate } => lock::key(global, rotate).await?,
         Command::Info => {

@@ -44,6 +44,7 @@ struct Info {
     failed_attestations: u64,
     cdi: Cdi,
     features: Vec<Feature>,
+    problems: Vec<String>,
     cluster: Option<Cluster>,
 }
 
@@ -199,6 +200,7 @@ impl Info {
                 devices: answer.cdi_devices,
                 failures: answer.cdi_failures,
             },
+            problems: answer.problems,
             features: features
                 .map(|one| Feature { name: one.name, state: one.state, detail: one.detail })
                 .collect(),
@@ -246,6 +248,12 @@ impl Info {
     fn lines(&self) -> Vec<String> {
         let mut lines = self.about_the_host();
         lines.extend(self.about_containers());
+        if !self.problems.is_empty() {
+            lines.extend([String::new(), "Problems:".to_owned()]);
+            lines.extend(
+                self.problems.iter().map(|problem| format!("  {}", ctl_client::view::printable(problem))),
+            );
+        }
         let of = |state: &'static str| self.features.iter().filter(move |feature| feature.state == state);
         let width = self.features.iter().map(|feature| feature.name.len()).max().unwrap_or_default();
         for (heading, state) in [

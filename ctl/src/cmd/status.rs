@@ -44,6 +44,14 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
     })
 }
 
+/// Prints what the check at the end of a join has found. The host stays in the cluster either way, but the exit code tells
+/// if its tasks cannot reach the others.
+pub(super) fn report_join(findings: &[Finding]) -> ExitCode {
+    findings.iter().for_each(|finding| output::note(&describe(finding, 0, false)));
+    let is_cut_off = findings.iter().any(|finding| finding.severity() == Severity::Critical);
+    if is_cut_off { ExitCode::from(EXIT_CRITICAL) } else { ExitCode::SUCCESS }
+}
+
 fn screen(status: &GetStatusResponse, limit: usize, is_coloured: bool) -> String {
     let tallies = tallies(status).map(|(kind, tally)| format!("{kind} {}/{}", tally.healthy, tally.total));
     let health = paint(health(status), worst(status), is_coloured);

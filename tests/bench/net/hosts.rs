@@ -19,10 +19,12 @@ pub(super) fn print_all(dir: &Path) {
     let by_hand = [by_hand(&hosts[2], 1, hosts[3].address()), by_hand(&hosts[3], 2, hosts[2].address())];
     answer(&by_hand[1].namespace(), PORT);
     let keys = [1, 2].map(|number| PrivateKey::kept(&dir.join(format!("key{number}"))).expect("a key"));
-    for (what, keys) in [("a task of another host", &[][..]), ("the same, encrypted", &keys[..])] {
+    for (what, trusted) in
+        [("a task of another host, trusted network", Some("192.0.2.0/24")), ("the same, encrypted", None)]
+    {
         let known = [(1, hosts[0].address()), (2, hosts[1].address())];
         let mut nodes = [Node::new(&hosts[0], dir, 1), Node::new(&hosts[1], dir, 2)];
-        nodes.iter().for_each(|node| node.learn(&known, keys));
+        nodes.iter().for_each(|node| node.learn(&known, &keys, trusted));
         let [from, to] = nodes.each_mut().map(|node| node.task(1));
         answer(&to, PORT);
         let plain = Side::new(&by_hand[0].namespace(), [10, 8, 0, 2], PORT);

@@ -7,9 +7,9 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use agent_engine::network::overlay::{DATA_PORT, OverlayPlug, OverlaySet};
+use agent_engine::network::overlay::{self, DATA_PORT, Encryption, OverlayPlug, OverlaySet, Underlay};
 use agent_engine::network::tunnel::PrivateKey;
-use agent_engine::network::{Network, NetworkConfig, OverlayRules, PoolConfig};
+use agent_engine::network::{Network, NetworkConfig, OverlayRules, PoolConfig, UnderlayRules};
 use itest::host::Host;
 use itest::programs;
 use tokio::runtime::{Builder, Runtime};
@@ -65,30 +65,43 @@ impl<'h> Node<'h> {
         on(self.host, &self.runtime, async || work(&self.network).await)
     }
 
-    /// Tells it of all nodes, by number with their addresses, each with two tasks.
-    pub(super) fn learn(&self, nodes: &[(u8, &str)], keys: &[PrivateKey]) {
+    /// Tells it of all nodes, by number with their addresses, each with two tasks. With `keys` they encrypt, except within
+    /// the network `trusted`.
+    pub(super) fn learn(&self, nodes: &[(u8, &str)], keys: &[PrivateKey], trusted: Option<&str>) {
         let of_all = |task| nodes.iter().map(move |(node, _)| (address(*node, task), u16::from(*node)));
-        let numbered = |(node, at): &(u8, &str)| (u16::from(*node), at.parse().expect("an address"));
+        let key = |node: u8| keys.get(usize::from(node) - 1);
+        let numbered = |(node, at): &(u8, &str)| {
+            (
+                u16::from(*node),
+                overlay::Node {
+                    key: key(*node).map(PrivateKey::public),
+                    ..at.parse::<IpAddr>().expect("an address").into()
+                },
+            )
+        };
         let subnets = vec![SUBNET.parse().expect("a range")];
-        let key = |((node, _), key): (&(u8, &str), &PrivateKey)| (u16::from(*node), key.public());
         let wanted = OverlaySet {
-            own: u16::from(self.number),
-            port: DATA_PORT,
-            nodes: nodes.iter().map(numbered).collect(),
+            underlay: Underlay {
+                own: u16::from(self.number),
+                port: DATA_PORT,
+                nodes: nodes.iter().map(numbered).collect(),
+                encryption: if keys.is_empty() { Encryption::Off } else { Encryption::On },
+                trusted: trusted.iter().map(|range| range.parse().expect("a range")).collect(),
+                ..Underlay::default()
+            },
             networks: [("n".to_owned(), subnets.clone())].into(),
             tasks: of_all(1).chain(of_all(2)).collect(),
-            encrypted: if keys.is_empty() { [].into() } else { ["n".to_owned()].into() },
-            own_key: nodes
-                .iter()
-                .zip(keys)
-                .find(|((node, _), _)| *node == self.number)
-                .map(|(_, key)| key.clone()),
-            keys: nodes.iter().zip(keys).map(key).collect(),
+            own_key: key(self.number).cloned(),
+            ..OverlaySet::default()
         };
-        let rules = [OverlayRules { subnets, internal: false, encrypted: !keys.is_empty() }];
+        let underlay = UnderlayRules::new(&wanted, ([0, 0, 0, 0], 0).into());
+        let rules = [OverlayRules { subnets, internal: false, encrypted: false }];
         self.run(async |network| {
+            network
+                .filter(move |filter| filter.set_underlay(underlay).and(filter.set_overlays(&rules)))
+                .await
+                .expect("rules");
             network.overlay().set(wanted).await.expect("routes");
-            network.filter(move |filter| filter.set_overlays(&rules)).await.expect("rules");
         });
     }
 

@@ -32,7 +32,7 @@ fn services(count: usize, targets: &[IpAddr]) -> Vec<(IpAddr, Vec<IpAddr>)> {
 pub(super) fn print_all(dir: &Path) {
     let host = Host::new("services");
     let mut node = Node::new(&host, dir, 1);
-    node.learn(&[(1, "127.0.0.1")], &[]);
+    node.learn(&[(1, "127.0.0.1")], &[], None);
     let asking = node.task(1);
     let asked = node.task(2);
     answer(&asked, PORT);

@@ -3,18 +3,24 @@
 //! With `ROADSTEAD_SWEEP` every fault strikes at every step; otherwise a sample does.
 
 use std::fs;
-use std::path::PathBuf;
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
 
 use itest::{programs, wait};
 
 use super::{App, TIMEOUT, on_disks};
 
 /// Stands in front of the real program. Each call adds a line to `calls`, and the Nth waits while `hold-N` exists.
-/// It ends with its agent, or it would keep the disk of a node without power mounted.
+/// It ends with its agent, or it would keep the disk of a node without power mounted. In a sandbox it has no
+/// parent, and can write only to a pipe.
 const WRAPPER: &str = r#"#!/bin/sh
-[ ! -e "$gate/calls" ] || step=$(flock "$gate" sh -c 'printf "%s\n" "$1" >>"$0"; wc -l <"$0"' "$gate/calls" "$node ${0##*/} $*")
-while [ -e "$gate/hold-$step" ] && [ -e "/proc/$PPID" ]; do sleep 0.05; done
-[ -e "/proc/$PPID" ] || exit 1
+gate=/usr/local/src id="$node-$(date +%s%N) " parent=/proc/${PPID#0}
+if [ -e $gate/calls ]; then
+    printf '%s\n' "$id${0##*/} $*" >$gate/pipe
+    until step=$(grep -n -F "$id" $gate/calls) || [ ! -e $parent ] || [ $((tries += 1)) = 500 ]; do sleep 0.01; done
+fi
+while [ -e "$gate/hold-${step%%:*}" ] && [ -e $parent ]; do sleep 0.05; done
+[ -e $parent ] || exit 1
 PATH=/usr/sbin:/usr/bin:/sbin:/bin exec "${0##*/}" "$@"
 "#;
 
@@ -44,12 +50,12 @@ struct Sweep<'s, 'h> {
 }
 
 impl Sweep<'_, '_> {
-    /// Until the node's next boot. rsync and find run through `bwrap`.
+    /// Until the node's next boot.
     fn wrap_programs(&self, node: usize) {
-        let wrapper = WRAPPER.replacen('\n', &format!("\ngate={} node=n{node}\n", self.gate.display()), 1);
+        let wrapper = WRAPPER.replacen('\n', &format!("\nnode=n{node}\n"), 1);
         let script = r#"mkdir -p "$1"; cd "$1"
-            for name in btrfs mkfs.btrfs losetup bwrap; do printf %s "$0" >$name; chmod +x $name; done
-            mount --bind . /usr/local/sbin"#;
+            for name in btrfs mkfs.btrfs losetup rsync find; do printf %s "$0" >$name; chmod +x $name; done
+            mount --bind . /usr/local/sbin; mount --bind .. /usr/local/src"#;
         let mut sh = self.app.cluster.nodes[node].command("sh");
         programs::succeed(sh.args(["-ec", script, &wrapper]).arg(self.gate.join(node.to_string())));
     }
@@ -132,6 +138,19 @@ impl Sweep<'_, '_> {
     }
 }
 
+/// Appends what wrappers write to `pipe` to `calls`, until the test ends.
+fn record_calls(gate: &Path) {
+    fs::create_dir_all(gate).expect("/tmp is writable");
+    nix::unistd::mkfifo(&gate.join("pipe"), nix::sys::stat::Mode::S_IRWXU).expect("/tmp is writable");
+    let pipe = fs::File::options().read(true).write(true).open(gate.join("pipe")).expect("it exists");
+    let calls = gate.join("calls");
+    std::thread::spawn(move || {
+        BufReader::new(pipe).lines().try_for_each(|line| {
+            fs::File::options().append(true).open(&calls)?.write_all((line? + "\n").as_bytes())
+        })
+    });
+}
+
 fn sweep(volume: &str) {
     on_disks(2, |app| {
         app.deploy(&format!(
@@ -142,6 +161,7 @@ fn sweep(volume: &str) {
             "head -c 1000000 /dev/urandom >/data/big; md5sum /data/big >/data/sum; sync -f /data",
         );
         let gate = app.root().join("gate");
+        record_calls(&gate);
         let mut sweep = Sweep { app, gate, writes: 0, acknowledged: Vec::new() };
         (0..2).for_each(|node| sweep.wrap_programs(node));
         if std::env::var_os("ROADSTEAD_SWEEP").is_some() {

@@ -71,6 +71,7 @@ fn refused(status: Status) -> ApiError {
 pub(crate) async fn init(State(cluster): State<Cluster>, bytes: Bytes) -> Result<Json<String>, ApiError> {
     let asked: Entry = body::read(&bytes)?;
     let request = v1::InitClusterRequest {
+        trusted_networks: Vec::new(),
         node: Some(asked.node()?),
         autolock: asked.auto_lock_managers || asked.spec.autolock() == Some(true),
         settings: Some(asked.spec.changes(None)?),

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_base::problems;
 use agent_runtime::cgroup::Cgroup;
 use tokio::sync::{MutexGuard, OwnedRwLockReadGuard, oneshot};
 use tokio::time::{Instant, timeout};
@@ -129,7 +130,11 @@ impl Freezer {
                 Ok(thawed?)
             });
             if let Err(error) = thawed.await {
-                tracing::warn!(container = entry.id, %error, "cannot thaw a container after a snapshot");
+                problems::failed(
+                    &entry.id,
+                    &format!("container {:.12} stays frozen after a snapshot; restart it", entry.id),
+                    &error,
+                );
             }
         }
         entry.freeze.send_replace(None);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_base::now_ms;
+use agent_base::problems;
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedRwLockReadGuard, SetOnce};
 
@@ -265,7 +266,11 @@ impl Lifecycle {
                 && let Some(lifecycle) = lifecycle.upgrade()
                 && let Err(error) = lifecycle.handle(&entry, Event::Unhealthy).await
             {
-                tracing::warn!(container = entry.id, %error, "cannot stop an unhealthy container");
+                problems::failed(
+                    &entry.id,
+                    &format!("cannot stop the unhealthy container {:.12}", entry.id),
+                    &error,
+                );
             }
         });
     }
@@ -280,7 +285,7 @@ impl Lifecycle {
             if let (Some(lifecycle), Some(entry)) = (lifecycle.upgrade(), entry.upgrade())
                 && let Err(error) = lifecycle.handle_locked(&entry, Event::RestartDue(due)).await
             {
-                tracing::warn!(container = entry.id, %error, "cannot restart a container");
+                problems::failed(&entry.id, &format!("cannot restart container {:.12}", entry.id), &error);
             }
         });
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use agent_base::problems;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::record::Entry;
@@ -96,7 +97,15 @@ impl Ports {
                 ports.push(service.clone());
             }
         }
-        refused.extend(self.network.set_published(ports).await?);
+        let published = self.network.set_published(ports).await;
+        problems::track("port rules", "published ports are not up to date", &published);
+        refused.extend(published?);
+        problems::set(
+            "ports",
+            refused.iter().map(|error| {
+                problems::summary("not published", error) + "; free the port, or publish another"
+            }),
+        );
         Ok(refused)
     }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use agent_base::problems;
+
 use super::ContainerConfig;
 use super::ports::Ports;
 use super::record::{Entry, Record};
@@ -69,7 +71,11 @@ impl Ports {
             senders.insert("rs-trial".to_owned(), NOBODY);
             let tried = self.set_senders(senders).await;
             if let Err(error) = tried.and(self.set_senders(self.all_senders()).await) {
-                tracing::warn!(%error, "cannot set anti-spoofing rules, so the container gets no raw sockets");
+                problems::failed(
+                    "raw sockets",
+                    "containers get no raw sockets, for lack of anti-spoofing rules",
+                    &error,
+                );
                 return false;
             }
             *has_worked = true;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use agent_base::problems;
 use agent_runtime::keeper::client::Event;
 use tokio::sync::mpsc;
 
@@ -59,9 +60,12 @@ impl Recovery {
             }
             tracing::error!(pid = this.keeper.pid(), "the keeper is lost; another one is started");
             match this.keeper.adopt_or_start().await {
-                Ok(again) => events = again,
+                Ok(again) => {
+                    problems::clear("keeper");
+                    events = again;
+                }
                 Err(error) => {
-                    tracing::error!(%error, "no keeper");
+                    problems::failed("keeper", "no container can start, because the keeper does not", &error);
                     drop(this);
                     tokio::time::sleep(KEEPER_RETRY).await;
                 }

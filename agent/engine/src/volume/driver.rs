@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use agent_base::problems;
 use agent_volume::image::{Image, ImageDriver};
 use agent_volume::{Driver, Spec, plugin};
 use container_spec::mount::{cluster, is_volume_name};
@@ -171,8 +172,13 @@ impl Volumes {
             }
             match self.unmount_data(&name, &entry, &record).await {
                 Err(error) if !record.store.is_local() => {
-                    tracing::warn!(volume = name, %error, "cannot unmount a volume");
+                    problems::failed(
+                        &format!("mount {name}"),
+                        &format!("cannot unmount volume {name}, so other nodes may be unable to mount it"),
+                        &error,
+                    );
                 }
+                Ok(()) => problems::clear(&format!("mount {name}")),
                 unmounted => outcome = outcome.and(unmounted),
             }
         }

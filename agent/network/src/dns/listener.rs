@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use agent_base::problems;
 use futures::FutureExt;
 use tokio::{
     net::{TcpListener, TcpSocket, UdpSocket},
@@ -97,7 +98,11 @@ fn name(protocol: &str, address: IpAddr) -> String {
 
 /// The runtime takes every socket, unless the host has nothing left.
 fn registered<T>(address: IpAddr, socket: io::Result<T>) -> Option<T> {
-    socket.inspect_err(|error| tracing::error!(%address, %error, "cannot serve DNS")).ok()
+    socket
+        .inspect_err(|error| {
+            problems::failed("dns", &format!("cannot serve DNS on {address}; restart the agent"), error)
+        })
+        .ok()
 }
 
 fn family(address: IpAddr) -> rustix::net::AddressFamily {
@@ -118,18 +123,21 @@ async fn bound(
     if let Some(socket) = custody.take(&name) {
         return socket;
     }
-    let mut is_told = false;
+
     loop {
         match bind() {
             Ok(socket) => {
+                problems::clear(&name);
                 custody.keep(name, &socket);
                 return socket;
             }
-            Err(error) if is_told => tracing::debug!(%address, protocol, %error, "still cannot serve DNS"),
-            Err(error) => {
-                tracing::warn!(%address, protocol, %error, "cannot serve DNS; containers on this network cannot resolve names");
-                is_told = true;
-            }
+            Err(error) => problems::failed(
+                &name,
+                &format!(
+                    "containers cannot resolve names: cannot serve DNS on {address}, port {PORT}/{protocol}"
+                ),
+                &error,
+            ),
         }
         sleep(TRY_AGAIN).await;
     }

@@ -6,6 +6,8 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use ipnet::Ipv4Net;
+
 use super::{attribute::Attributes, set::Set};
 
 /// The first 4-byte register; a concatenation goes on from there.
@@ -153,6 +155,21 @@ impl Expressions {
         }
     }
 
+    /// The address is one of IPv4 in this range.
+    pub(super) fn address_within(self, which: Address, range: Ipv4Net) -> Self {
+        let address = self.family(Family::Ipv4).address(which, Family::Ipv4, REGISTER);
+        address
+            .masked(u32::from_ne_bytes(range.netmask().octets()))
+            .compare(Is::Equal, &range.network().octets())
+    }
+
+    /// The four bytes at this offset from the transport header are `value`, as far as `mask` goes.
+    pub(super) fn transport_word(self, offset: u32, mask: u32, value: u32) -> Self {
+        self.payload(TRANSPORT_HEADER, offset, 4, REGISTER)
+            .masked(mask.to_be())
+            .compare(Is::Equal, &value.to_be_bytes())
+    }
+
     /// What the routing tables say of the destination.
     pub(super) fn destination(self, is: Is, route: Route) -> Self {
         self.route(3, 2).compare(is, &(route as u32).to_ne_bytes())
@@ -282,6 +299,37 @@ impl Expressions {
             .look_up(map)
             .address(Address::Source, family, address)
             .add("nat", &nat)
+    }
+
+    /// Translates the destination port to the one that the map has for it.
+    pub(super) fn redirect(self, family: Family, map: Set) -> Self {
+        let nat = Attributes::default().number(1, 1).number(2, u32::from(family as u8)).number(5, REGISTER);
+        self.family(family).port(None).look_up(map).add("nat", &nat)
+    }
+
+    /// Gives the packet the source that the map has for the interface it leaves by.
+    pub(super) fn translate_source(self, family: Family, map: Set) -> Self {
+        let nat = Attributes::default().number(1, 0).number(2, u32::from(family as u8)).number(3, REGISTER);
+        self.family(family).meta(Interface::Out as u32, REGISTER).look_up(map).add("nat", &nat)
+    }
+
+    /// Lowers the maximum segment size in a SYN of TCP to what its route carries.
+    pub(super) fn clamp_mss(self) -> Self {
+        const SYN: u32 = 0x0002_0000;
+        let of_route = Attributes::default().number(1, REGISTER).number(2, 3);
+        let to_network_order = Attributes::default()
+            .number(1, REGISTER)
+            .number(2, REGISTER)
+            .number(3, 1)
+            .number(4, 2)
+            .number(5, 2);
+        let option =
+            Attributes::default().bytes(2, &[2]).number(3, 2).number(4, 2).number(6, 1).number(7, REGISTER);
+        self.protocol(6)
+            .transport_word(12, SYN, SYN)
+            .add("rt", &of_route)
+            .add("byteorder", &to_network_order)
+            .add("exthdr", &option)
     }
 
     /// Gives the packet the address of the interface it leaves by.

@@ -10,6 +10,9 @@
 //! All that the host's rules say in particular is before it and stands. What may reach containers is still decided by our own
 //! table. A firewall that refuses nothing in general is not touched.
 //!
+//! On a node they also accept WireGuard, which answers only known keys, and what nodes send each other through the overlay.
+//! A current firewalld lets nobody change its table, and is asked instead.
+//!
 //! Deliberately absent: the rules of `iptables-legacy`, which are not nf_tables' and are invisible from here.
 
 use std::{collections::BTreeMap, io};
@@ -23,8 +26,10 @@ use super::{
         Interface::{In, Out},
         Is::Equal,
     },
+    underlay::{NodePorts, VXLAN, WIREGUARD},
 };
 
+mod firewalld;
 mod place;
 mod rule;
 
@@ -57,8 +62,7 @@ pub(super) struct Ours<'a> {
     pub(super) table: &'a str,
     /// Interfaces of containers: names, or with `*` at the end their beginnings.
     pub(super) containers: &'a [&'a str],
-    /// The one to other hosts.
-    pub(super) tunnel: &'a str,
+    pub(super) ports: &'a NodePorts,
 }
 
 impl Ours<'_> {
@@ -70,12 +74,16 @@ impl Ours<'_> {
         HOOKS.iter().any(|hook| self.chain(*hook) == name)
     }
 
+    fn interfaces(&self) -> Vec<&str> {
+        [self.containers, &[VXLAN, WIREGUARD]].concat()
+    }
+
     /// What our chain for this hook accepts.
     fn rules(&self, hook: u32, sees: Sees) -> Vec<Expressions> {
         let rule = Expressions::default;
         if hook == FORWARD {
             let both = |name: &&str| [In, Out].map(|which| rule().interface(which, Equal, name).accept());
-            return self.containers.iter().chain([&self.tunnel]).flat_map(both).collect();
+            return self.interfaces().iter().flat_map(both).collect();
         }
         let asked = self.containers.iter().flat_map(|name| {
             let from = rule().interface(In, Equal, name);
@@ -83,7 +91,21 @@ impl Ours<'_> {
             let neighbours = NEIGHBOURS.map(|kind| from.clone().icmpv6(kind).accept());
             names.into_iter().chain(neighbours.into_iter().filter(move |_| sees != Sees::Ipv4))
         });
-        asked.collect()
+        asked.chain(self.rules_for_nodes()).collect()
+    }
+
+    fn rules_for_nodes(&self) -> Vec<Expressions> {
+        let from = |interface: &str, protocol: u8| {
+            Expressions::default().interface(In, Equal, interface).protocol(protocol)
+        };
+        let tunnel = self.ports.tunnel.iter().map(|port| Expressions::default().protocol(17).port_is(*port));
+        let data = self
+            .ports
+            .data
+            .iter()
+            .flat_map(|port| [from(WIREGUARD, 17).port_is(*port), from(WIREGUARD, 1), from(VXLAN, 1)]);
+        let calls = self.ports.control.iter().map(|port| from(VXLAN, 6).port_is(*port));
+        tunnel.chain(data).chain(calls).map(Expressions::accept).collect()
     }
 }
 
@@ -107,25 +129,39 @@ struct Table {
 /// Lets what containers send and are sent pass every firewall that would refuse it in general. Changes nothing that is as it
 /// should be.
 pub(super) fn pass(socket: &mut Socket, ours: &Ours<'_>) -> io::Result<()> {
+    let mut outcome = Ok(());
     for sees in FAMILIES {
         for (name, table) in tables(socket, sees, ours)? {
-            let mut places = Vec::new();
-            for base in &table.bases {
-                let mut rules = |chain: &str| rules(socket, sees, &name, chain, ours);
-                if let Some(place) = place::find(&base.name, base.drops, &mut rules)? {
-                    places.push((base.hook, place));
-                }
-            }
-            if !is_settled(&table, &places, ours, sees) {
-                match settle(socket, sees, &name, &table, &places, ours) {
-                    // It is being changed at this moment, and that will be told.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    result => result?,
-                }
-            }
+            let passed = match pass_table(socket, sees, &name, &table, ours) {
+                // It is being changed at this moment, and that will be told.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                Err(_) if name == firewalld::TABLE => firewalld::trust(socket, &ours.interfaces()),
+                passed => passed.map_err(|error| {
+                    io::Error::other(format!(
+                        "cannot change the nftables table {name}: {error}; accept the interfaces {} there",
+                        ours.interfaces().join(", ")
+                    ))
+                }),
+            };
+            outcome = outcome.and(passed);
         }
     }
-    Ok(())
+    outcome
+}
+
+fn pass_table(socket: &mut Socket, sees: Sees, name: &str, table: &Table, ours: &Ours<'_>) -> io::Result<()> {
+    let mut places = Vec::new();
+    for base in &table.bases {
+        let mut rules = |chain: &str| rules(socket, sees, name, chain, ours);
+        if let Some(place) = place::find(&base.name, base.drops, &mut rules)? {
+            places.push((base.hook, place));
+        }
+    }
+    if is_settled(table, &places, ours, sees) {
+        Ok(())
+    } else {
+        settle(socket, sees, name, table, &places, ours)
+    }
 }
 
 /// Takes all of it away.

@@ -141,15 +141,22 @@ impl Filter {
         Ok(())
     }
 
-    /// Makes the rules know exactly these networks of the cluster.
-    pub(crate) fn set_overlays(&mut self, networks: &[OverlayRules]) -> Result<(), NetworkError> {
-        let wanted = state(networks.iter().flat_map(OverlayRules::keys));
-        if !self.has_overlays && !networks.is_empty() {
-            self.has_overlays = true;
+    pub(super) fn ensure_overlay_chains(&mut self) -> Result<(), NetworkError> {
+        if !self.has_overlays {
             let mut batch = self.socket.batch(self.sees, &self.table);
             overlay::write(&mut batch);
             let written = self.socket.commit(batch);
             written.map_err(|error| self.failed("write the rules of the cluster's networks", error))?;
+            self.has_overlays = true;
+        }
+        Ok(())
+    }
+
+    /// Makes the rules know exactly these networks of the cluster.
+    pub(crate) fn set_overlays(&mut self, networks: &[OverlayRules]) -> Result<(), NetworkError> {
+        let wanted = state(networks.iter().flat_map(OverlayRules::keys));
+        if !networks.is_empty() {
+            self.ensure_overlay_chains()?;
         }
         let replaced = self.replace(self.state.keys(&OVERLAYS), wanted);
         replaced.map_err(|error| self.failed("change the cluster's networks", error))

@@ -2,24 +2,27 @@
 //! pays nothing for them.
 //!
 //! Packets of tasks are routed: each task has an interface `rv...` on its host, and other hosts are reached through
-//! `rsvx0`. Every rule for `4` is there for `6` too:
+//! `rsvx0` or `rsvx1`; `underlay` has the rules for those hosts. Every rule for `4` is there for `6` too:
 //!
 //! ```text
 //! chain spoofed    { iifname "rv*" fib saddr . iif oif missing drop
 //!                    iifname "rv*" ip daddr 127.0.0.0/8 drop
-//!                    iifname "rsvx0" ip daddr 127.0.0.0/8 drop
-//!                    iifname "rsvx0" ip saddr @encrypted4 drop
-//!                    iifname "rsvx0" ip daddr @encrypted4 drop }
-//! chain through    { iifname "rsvx0" ct state new ip saddr != @overlays4 ct mark set ether saddr map @nodes
-//!                    iifname != "rsvx0" ct mark & 0xff000000 == 0x52000000 meta mark set ct mark }
+//!                    iifname "rsvx*" ip daddr 127.0.0.0/8 drop
+//!                    iifname "rsvx*" ip saddr @encrypted4 drop
+//!                    iifname "rsvx*" ip daddr @encrypted4 drop }
+//! chain through    { iifname "rsvx*" ct state new ip saddr != @overlays4 ct mark set ether saddr map @nodes
+//!                    iifname != "rsvx*" ct mark & 0xff000000 == 0x52000000 meta mark set ct mark }
 //! chain gone       { ip daddr @asleep4 ip saddr . ip daddr @pairs4 add @wanted4 { ip daddr } drop
 //!                    ip daddr @overlays4 fib daddr type != local fib daddr oif missing reject with tcp reset }
-//! chain tasks-in   { iifname "rv*" tcp dport @control reject with tcp reset
-//!                    iifname "rsvx0" tcp dport @control reject with tcp reset
-//!                    iifname "rv*" udp dport 4789 drop
-//!                    iifname @bridges udp dport 4789 drop }
-//! chain tasks      { iifname "rv*" udp dport 4789 drop
-//!                    iifname @bridges oifname != @bridges udp dport 4789 drop
+//! chain tasks-in   { iifname "rsvx*" ip saddr 169.254.0.0/16 meta l4proto tcp accept
+//!                    iifname "rv*" tcp dport @control reject with tcp reset
+//!                    iifname "rsvx*" tcp dport @control reject with tcp reset
+//!                    iifname "rv*" udp dport @data-port drop
+//!                    iifname @bridges udp dport @data-port drop }
+//! chain tasks      { iifname != { "rv*", "rsvx*", "rswg*" } ip saddr @overlays4 ip daddr @overlays4 drop
+//!                    oifname { "rsvx*", "rswg*" } tcp flags syn tcp option maxseg size set rt mtu
+//!                    iifname "rv*" udp dport @data-port drop
+//!                    iifname @bridges oifname != @bridges udp dport @data-port drop
 //!                    iifname "rv*" ct status dnat fib daddr . iif oif exists meta mark set 0x53000000
 //!                    iifname "rv*" ip daddr @hosts4 tcp dport @control reject with tcp reset
 //!                    iifname @bridges ip daddr @hosts4 tcp dport @control reject with tcp reset
@@ -27,17 +30,17 @@
 //!                    ip saddr @closed4 drop
 //!                    ip daddr @closed4 drop
 //!                    ct status dnat accept
-//!                    iifname "rsvx0" ip saddr != @overlays4 accept
-//!                    oifname "rsvx0" drop
+//!                    iifname "rsvx*" ip saddr != @overlays4 accept
+//!                    oifname "rsvx*" drop
 //!                    oifname "rv*" drop }
-//! chain unmarked   { oifname "rsvx0" ip daddr @encrypted4 drop
-//!                    oifname "rsvx0" meta mark & 0xff000000 == 0x52000000 meta mark set 0 }
+//! chain unmarked   { oifname "rsvx*" ip daddr @encrypted4 drop
+//!                    oifname "rsvx*" meta mark & 0xff000000 == 0x52000000 meta mark set 0 }
 //! chain tasks-out  { meta mark & 0xff000000 == 0x53000000 masquerade
-//!                    ip saddr @overlays4 ip daddr != @overlays4 oifname != "rsvx0" oifname != "rv*" masquerade
-//!                    oifname "rsvx0" fib saddr type local masquerade
-//!                    oifname "rsvx0" ip saddr @hosts4 masquerade
+//!                    ip saddr @overlays4 ip daddr != @overlays4 oifname != "rsvx*" oifname != "rv*" masquerade
+//!                    oifname "rsvx*" fib saddr type local snat to oifname map @own4
+//!                    oifname "rsvx*" ip saddr @hosts4 snat to oifname map @own4
 //!                    oifname "rv*" ip saddr 127.0.0.0/8 masquerade
-//!                    oifname "rsvx0" ip saddr != @overlays4 snat to ip saddr : meta l4proto map @leading }
+//!                    oifname "rsvx*" ip saddr != @overlays4 snat to ip saddr : meta l4proto map @leading }
 //! ```
 //!
 //! `through` leads answers back to the node that a client came by: what arrives from another node for a task but is of
@@ -60,12 +63,12 @@ use super::{
         Route, Tracked,
     },
     set::Set,
+    underlay::{self, NODES, VXLAN, WIREGUARD},
 };
 
 /// Interfaces of tasks begin with this.
 const TASK: &str = "rv*";
-/// The interface to other hosts.
-const TUNNEL: &str = "rsvx0";
+
 /// Which bits of a mark say what it is.
 const MARK_MASK: u32 = 0xff00_0000;
 /// The rest is the number of a node.
@@ -73,12 +76,10 @@ const NODE_MARK: u32 = 0x5200_0000;
 /// A task that reached itself.
 const ITSELF: u32 = 0x5300_0000;
 
-/// The port of VXLAN.
-const VXLAN: u16 = 4789;
-
-const CHAINS: [(&str, Hook); 7] = [
+const CHAINS: [(&str, Hook); 8] = [
     ("spoofed", Hook { kind: "filter", number: 0, priority: -300 }),
     ("through", Hook { kind: "filter", number: 0, priority: -150 }),
+    ("nodes", Hook { kind: "nat", number: 0, priority: -101 }),
     ("gone", Hook { kind: "filter", number: 0, priority: -50 }),
     ("tasks-in", Hook { kind: "filter", number: 1, priority: 0 }),
     ("tasks", Hook { kind: "filter", number: 2, priority: 0 }),
@@ -96,26 +97,29 @@ pub(super) fn write(batch: &mut Batch) {
         batch.add_chain(name, Some(hook));
         batch.flush_chain(name);
     }
+    batch.add_chain(underlay::CHAIN, None);
+    batch.flush_chain(underlay::CHAIN);
     let mut add = |chain, rule: Expressions| batch.add_rule(chain, &rule, None);
     let marked = |rule: Expressions| rule.connection_marked(NODE_MARK, MARK_MASK);
     add("spoofed", rule().interface(In, Equal, TASK).leads_back(Source, false).drop());
-    for interface in [TASK, TUNNEL] {
+    add("tasks-in", rule().interface(In, Equal, VXLAN).address_within(Source, NODES).protocol(6).accept());
+    for interface in [TASK, VXLAN] {
         add(
             "spoofed",
             rule().interface(In, Equal, interface).loopback(Family::Ipv4, Destination, Equal).drop(),
         );
         add("tasks-in", rule().interface(In, Equal, interface).protocol(6).port_in(Set::Control).reset());
     }
-    add("tasks-in", rule().interface(In, Equal, TASK).protocol(17).port_is(VXLAN).drop());
-    add("tasks-in", rule().interface_in(In, Equal, Set::Bridges).protocol(17).port_is(VXLAN).drop());
+    add("tasks-in", rule().interface(In, Equal, TASK).protocol(17).port_in(Set::DataPort).drop());
+    add("tasks-in", rule().interface_in(In, Equal, Set::Bridges).protocol(17).port_in(Set::DataPort).drop());
     for family in Family::BOTH {
         let encrypted = of(family, Set::Encrypted4, Set::Encrypted6);
-        let plain = |way| rule().interface(way, Equal, TUNNEL);
+        let plain = |way| rule().interface(way, Equal, VXLAN);
         add("spoofed", plain(In).address_in(Source, Equal, family, encrypted).drop());
         add("spoofed", plain(In).address_in(Destination, Equal, family, encrypted).drop());
         add("unmarked", plain(Out).address_in(Destination, Equal, family, encrypted).drop());
         let ours = of(family, Set::Overlays4, Set::Overlays6);
-        let client = rule().interface(In, Equal, TUNNEL).tracked(Tracked::New);
+        let client = rule().interface(In, Equal, VXLAN).tracked(Tracked::New);
         let client = client.address_in(Source, NotEqual, family, ours);
         add("through", client.sender().look_up(Set::Nodes).mark_connection());
         let asleep = rule().address_in(Destination, Equal, family, of(family, Set::Asleep4, Set::Asleep6));
@@ -127,18 +131,36 @@ pub(super) fn write(batch: &mut Batch) {
         let gone = rule().address_in(Destination, Equal, family, ours);
         add("gone", gone.destination(NotEqual, Route::Local).leads_nowhere().reset());
     }
-    add("through", marked(rule().interface(In, NotEqual, TUNNEL)).mark_as_connection());
+    add("through", marked(rule().interface(In, NotEqual, VXLAN)).mark_as_connection());
     // The packet that carries this one must not follow its rule.
-    add("unmarked", rule().interface(Out, Equal, TUNNEL).marked(NODE_MARK, MARK_MASK).mark(0));
+    add("unmarked", rule().interface(Out, Equal, VXLAN).marked(NODE_MARK, MARK_MASK).mark(0));
+    underlay::write(&mut add);
     forward(&mut add);
     masquerade(&mut add);
 }
 
 fn forward(add: &mut impl FnMut(&'static str, Expressions)) {
+    for family in Family::BOTH {
+        // A host on this one's segment could route a packet here, in the name of a task.
+        let ours = of(family, Set::Overlays4, Set::Overlays6);
+        let outside = [TASK, VXLAN, WIREGUARD]
+            .into_iter()
+            .fold(rule(), |rule, name| rule.interface(In, NotEqual, name));
+        add(
+            "tasks",
+            outside
+                .address_in(Source, Equal, family, ours)
+                .address_in(Destination, Equal, family, ours)
+                .drop(),
+        );
+    }
+    for interface in [VXLAN, WIREGUARD] {
+        add("tasks", rule().interface(Out, Equal, interface).clamp_mss());
+    }
     add("tasks", rule().tracked(Tracked::Known).accept());
-    add("tasks", rule().interface(In, Equal, TASK).protocol(17).port_is(VXLAN).drop());
+    add("tasks", rule().interface(In, Equal, TASK).protocol(17).port_in(Set::DataPort).drop());
     let from_bridge = rule().interface_in(In, Equal, Set::Bridges).interface_in(Out, NotEqual, Set::Bridges);
-    add("tasks", from_bridge.protocol(17).port_is(VXLAN).drop());
+    add("tasks", from_bridge.protocol(17).port_in(Set::DataPort).drop());
     let itself = rule().interface(In, Equal, TASK).was_translated().leads_back(Destination, true);
     add("tasks", itself.mark(ITSELF).accept());
     for family in Family::BOTH {
@@ -157,9 +179,9 @@ fn forward(add: &mut impl FnMut(&'static str, Expressions)) {
     for family in Family::BOTH {
         let ours = of(family, Set::Overlays4, Set::Overlays6);
         // A client that came to a published port of another node, which has led it on to here.
-        add("tasks", rule().interface(In, Equal, TUNNEL).address_in(Source, NotEqual, family, ours).accept());
+        add("tasks", rule().interface(In, Equal, VXLAN).address_in(Source, NotEqual, family, ours).accept());
     }
-    add("tasks", rule().interface(Out, Equal, TUNNEL).drop());
+    add("tasks", rule().interface(Out, Equal, VXLAN).drop());
     add("tasks", rule().interface(Out, Equal, TASK).drop());
 }
 
@@ -167,18 +189,21 @@ fn masquerade(add: &mut impl FnMut(&'static str, Expressions)) {
     add("tasks-out", rule().marked(ITSELF, MARK_MASK).masquerade());
     for family in Family::BOTH {
         let ours = of(family, Set::Overlays4, Set::Overlays6);
-        let out = rule().interface(Out, NotEqual, TUNNEL).interface(Out, NotEqual, TASK);
+        let out = rule().interface(Out, NotEqual, VXLAN).interface(Out, NotEqual, TASK);
         let out = out.address_in(Source, Equal, family, ours).address_in(Destination, NotEqual, family, ours);
         add("tasks-out", out.masquerade());
         // Led on to its own host, a node would answer itself instead of who it asked.
-        let node = rule().interface(Out, Equal, TUNNEL);
+        let node = rule().interface(Out, Equal, VXLAN);
         let node = node.address_in(Source, Equal, family, of(family, Set::Hosts4, Set::Hosts6));
-        add("tasks-out", node.masquerade());
+        for rule in [node, rule().interface(Out, Equal, VXLAN).source_is_local()] {
+            // Masquerading would end these connections when their path moves to the other interface.
+            add("tasks-out", rule.translate_source(family, of(family, Set::Own4, Set::Own6)));
+        }
     }
-    add("tasks-out", rule().interface(Out, Equal, TUNNEL).source_is_local().masquerade());
+    add("tasks-out", rule().interface(Out, Equal, VXLAN).source_is_local().masquerade());
     add("tasks-out", rule().interface(Out, Equal, TASK).loopback(Family::Ipv4, Source, Equal).masquerade());
     for family in Family::BOTH {
-        let client = rule().interface(Out, Equal, TUNNEL);
+        let client = rule().interface(Out, Equal, VXLAN);
         let client = client.address_in(Source, NotEqual, family, of(family, Set::Overlays4, Set::Overlays6));
         add("tasks-out", client.turn_port(family, Set::Leading));
     }

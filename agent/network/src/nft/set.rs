@@ -90,6 +90,21 @@ sets! {
     /// Addresses of the nodes themselves.
     Hosts4 = "hosts4", false, [IPV4], Data::Nothing;
     Hosts6 = "hosts6", false, [IPV6], Data::Nothing;
+    /// The UDP port of VXLAN.
+    DataPort = "data-port", false, [PORT], Data::Nothing;
+    /// From that port to the one of WireGuard, while this node has a tunnel.
+    TunnelPort = "tunnel-port", false, [PROTOCOL, PORT], Data::Value(&[PORT]);
+    /// The nodes from which plain VXLAN is accepted.
+    Plain4 = "plain4", false, [IPV4], Data::Nothing;
+    Plain6 = "plain6", false, [IPV6], Data::Nothing;
+    /// Those of them that are on a trusted network.
+    Trusted4 = "trusted4", false, [IPV4], Data::Nothing;
+    Trusted6 = "trusted6", false, [IPV6], Data::Nothing;
+    /// This node's address on each interface of VXLAN.
+    Own4 = "own4", false, [INTERFACE], Data::Value(&[IPV4]);
+    Own6 = "own6", false, [INTERFACE], Data::Value(&[IPV6]);
+    /// Where the agent's API listens, if that is one address.
+    Api = "api", false, [PROTOCOL, PORT], Data::Value(&[IPV4]);
     /// Ports of this host that no container may connect to.
     Control = "control", false, [PORT], Data::Nothing;
     /// Virtual addresses.

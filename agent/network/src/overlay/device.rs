@@ -1,4 +1,4 @@
-//! The interfaces of overlay networks on a host: the tunnel to the other nodes and the one that has the gateways' addresses.
+//! The interfaces of overlay networks on a host: those of VXLAN to the other nodes, and the one that has the gateways' addresses.
 //! Those of the last agent are taken over as they are unless they differ from what is wanted.
 
 use std::{io::ErrorKind, net::IpAddr};
@@ -12,29 +12,36 @@ use rtnetlink::{
     },
 };
 
-use super::entry::node_mac;
+use super::{
+    entry::node_mac,
+    paths::{ETHERNET_MTU, IPV6_EXTRA, VXLAN_OVERHEAD},
+    state::MIN_IPV6_MTU,
+    underlay::Underlay,
+};
 use crate::{connection::Connection, error::NetworkError, link::request, sysctl};
 
-/// The VXLAN device.
-pub(super) const TUNNEL: &str = "rsvx0";
-/// The device whose packets are encrypted on their way.
-pub(super) const ENCRYPTED: &str = "rswg0";
+/// VXLAN between the hosts' own addresses.
+pub(crate) const PLAIN: &str = "rsvx0";
+/// VXLAN inside WireGuard.
+pub(crate) const TUNNELLED: &str = "rsvx1";
+/// They have two names, so that routes can move from one to the other without a gap.
+pub(super) const USERSPACE_WIREGUARD: &str = "rswg0";
+pub(super) const KERNEL_WIREGUARD: &str = "rswg1";
 /// A bridge without ports, which every kernel that runs containers has, unlike dummy interfaces.
-const GATEWAYS: &str = "rsgw0";
+pub(super) const GATEWAYS: &str = "rsgw0";
 /// The network identifier in VXLAN's header: one for all networks, since they are told apart by their addresses.
-const VNI: u32 = 4096;
-/// What VXLAN adds to a packet: Ethernet, its own header, UDP and the outer IP header.
-const OVERHEAD_V4: u32 = 50;
-const OVERHEAD_V6: u32 = 70;
-/// Of an interface whose MTU is not known.
-const ETHERNET: u32 = 1500;
+pub(crate) const PLAIN_VNI: u32 = 4096;
+/// Far from those that Swarm and Calico use.
+pub(crate) const TUNNELLED_VNI: u32 = 0x72_7376;
 
-/// What the tunnel is to be.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Tunnel {
-    pub(super) own: u16,
-    pub(super) data_address: IpAddr,
-    pub(super) port: u16,
+/// What a VXLAN interface is to be.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Vxlan {
+    name: &'static str,
+    id: u32,
+    /// The source of its packets; `None`: that of their route.
+    local: Option<IpAddr>,
+    mtu: u32,
 }
 
 /// The interface with the gateways' addresses: its index.
@@ -48,52 +55,87 @@ pub(super) async fn ensure_gateways(connection: &Connection) -> Result<u32, Netw
     connection.index(GATEWAYS).await
 }
 
-/// The interface to the other nodes: its index and MTU.
-pub(super) async fn ensure_tunnel(
-    connection: &Connection,
-    wanted: Tunnel,
-) -> Result<(u32, u32), NetworkError> {
-    let (local, mtu) = underlay(connection, wanted.data_address).await?;
-    let mut found = connection.find(TUNNEL).await?;
-    if let Some(link) =
-        found.take_if(|link| !leads_from(link, local.then_some(wanted.data_address), wanted.port))
-    {
-        let delete = connection.handle.link().del(link.header.index).execute();
-        request(|| format!("remove interface '{TUNNEL}' to recreate it"), delete).await?;
+impl Vxlan {
+    /// `local_mtu` is `None` for an address that is translated on the way to this host.
+    pub(super) fn plain(address: IpAddr, local_mtu: Option<u32>) -> Self {
+        let overhead = VXLAN_OVERHEAD + if address.is_ipv6() { IPV6_EXTRA } else { 0 };
+        let mtu = local_mtu.unwrap_or(ETHERNET_MTU).saturating_sub(overhead).max(MIN_IPV6_MTU);
+        Self { name: PLAIN, id: PLAIN_VNI, local: local_mtu.map(|_| address), mtu }
     }
-    let mac = LinkAttribute::Address(node_mac(wanted.own).to_vec());
-    let has_mac = found.as_ref().is_some_and(|link| link.attributes.contains(&mac));
-    let index = match found {
-        Some(link) => link.header.index,
-        None => {
-            let mut message = LinkVxlan::new(TUNNEL, VNI).port(wanted.port).learning(false);
-            message = match wanted.data_address {
-                IpAddr::V4(address) if local => message.local(address),
-                IpAddr::V6(address) if local => message.local6(address),
-                _ => message,
-            };
-            let add = connection.handle.link().add(message.build()).execute();
-            let made =
-                request(|| format!("create interface '{TUNNEL}' for UDP port {}", wanted.port), add).await;
-            if let Err(error) = made {
-                return Err(explained(connection, wanted.port, error).await);
-            }
-            connection.index(TUNNEL).await?
+
+    pub(super) fn tunnelled(outer_mtu: u32) -> Self {
+        Self { name: TUNNELLED, id: TUNNELLED_VNI, local: None, mtu: outer_mtu - VXLAN_OVERHEAD }
+    }
+
+    /// Makes or adopts it: its index.
+    pub(super) async fn ensure(
+        self,
+        connection: &Connection,
+        underlay: &Underlay,
+    ) -> Result<u32, NetworkError> {
+        let name = self.name;
+        let mut found = connection.find(name).await?;
+        if found.take_if(|link| !self.matches(link, underlay.port)).is_some() {
+            remove(connection, &[name]).await?;
         }
-    };
-    let mut set = LinkUnspec::new_with_index(index).mtu(mtu).up();
-    if !has_mac {
-        // Only then: the kernel forgets all next hops, be it the same address.
-        set = set.append_extra_attribute(mac);
+        let mac = LinkAttribute::Address(node_mac(underlay.own).to_vec());
+        let has_other_mac = found.as_ref().is_some_and(|link| !link.attributes.contains(&mac));
+        let index = match found {
+            Some(link) => link.header.index,
+            None => self.create(connection, underlay).await?,
+        };
+        let mut set = LinkUnspec::new_with_index(index).mtu(self.mtu).up();
+        if has_other_mac {
+            // Only then: the kernel forgets all next hops, be it the same address.
+            set = set.append_extra_attribute(mac);
+        }
+        let set = connection.handle.link().set(set.build()).execute();
+        request(|| format!("set up interface '{name}' on UDP port {}", underlay.port), set).await?;
+        settings(name)?;
+        Ok(index)
     }
-    let set = set.build();
-    request(|| format!("set up interface '{TUNNEL}'"), connection.handle.link().set(set).execute()).await?;
-    settings(TUNNEL)?;
-    Ok((index, mtu))
+
+    async fn create(self, connection: &Connection, underlay: &Underlay) -> Result<u32, NetworkError> {
+        // udev replaces a hardware address that the kernel has chosen.
+        let message = LinkVxlan::new(self.name, self.id)
+            .port(underlay.port)
+            .learning(false)
+            .address(node_mac(underlay.own).to_vec());
+        let message = match self.local {
+            Some(IpAddr::V4(address)) => message.local(address),
+            Some(IpAddr::V6(address)) => message.local6(address),
+            None => message,
+        };
+        let add = connection.handle.link().add(message.build()).execute();
+        match request(|| format!("create interface '{}' for UDP port {}", self.name, underlay.port), add)
+            .await
+        {
+            Ok(()) => connection.index(self.name).await,
+            Err(error) => Err(explained(connection, self, underlay.port, error).await),
+        }
+    }
+
+    /// Whether it is this link; address and port cannot be changed later.
+    fn matches(self, link: &LinkMessage, port: u16) -> bool {
+        let Some(data) = vxlan(link) else { return false };
+        let local = data.iter().find_map(|info| match info {
+            InfoVxlan::Local(address) => Some(IpAddr::V4(*address)),
+            InfoVxlan::Local6(address) => Some(IpAddr::V6(*address)),
+            _ => None,
+        });
+        local.filter(|local| !local.is_unspecified()) == self.local
+            && data.contains(&InfoVxlan::Port(port))
+            && data.contains(&InfoVxlan::Id(self.id))
+    }
 }
 
 /// The error, or who is in the way: a host has each identifier once for a port, and others like ours (Calico, Swarm).
-async fn explained(connection: &Connection, port: u16, error: NetworkError) -> NetworkError {
+async fn explained(
+    connection: &Connection,
+    Vxlan { name, id, .. }: Vxlan,
+    port: u16,
+    error: NetworkError,
+) -> NetworkError {
     let NetworkError::Link { source, .. } = &error else { return error };
     if source.kind() != ErrorKind::AlreadyExists {
         return error;
@@ -102,7 +144,7 @@ async fn explained(connection: &Connection, port: u16, error: NetworkError) -> N
         connection.handle.link().get().execute().try_collect().await.unwrap_or_default();
     let is_rival = |link: &&LinkMessage| {
         vxlan(link)
-            .is_some_and(|data| data.contains(&InfoVxlan::Id(VNI)) && data.contains(&InfoVxlan::Port(port)))
+            .is_some_and(|data| data.contains(&InfoVxlan::Id(id)) && data.contains(&InfoVxlan::Port(port)))
     };
     let rival = links.iter().find(is_rival).and_then(|link| {
         link.attributes.iter().find_map(|attribute| match attribute {
@@ -111,7 +153,7 @@ async fn explained(connection: &Connection, port: u16, error: NetworkError) -> N
         })
     });
     let action = format!(
-        "create interface '{TUNNEL}': interface '{}' has VXLAN identifier {VNI} on UDP port {port}; start \
+        "create interface '{name}': interface '{}' has VXLAN identifier {id} on UDP port {port}; start \
          the agents of all nodes with another --data-port",
         rival.as_deref().unwrap_or("of another program")
     );
@@ -130,18 +172,9 @@ fn vxlan(link: &LinkMessage) -> Option<&Vec<InfoVxlan>> {
     })
 }
 
-/// Sets up the device of an open tunnel: its index.
-pub(super) async fn set_up_encrypted(connection: &Connection, mtu: u32) -> Result<u32, NetworkError> {
-    let index = connection.index(ENCRYPTED).await?;
-    let set = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
-    request(|| format!("set up interface '{ENCRYPTED}'"), connection.handle.link().set(set).execute())
-        .await?;
-    Ok(index)
-}
-
-/// Removes all of them, and with them all that leads over them.
-pub(super) async fn remove(connection: &Connection) -> Result<(), NetworkError> {
-    for name in [TUNNEL, ENCRYPTED, GATEWAYS] {
+/// Removes those of these interfaces that exist, and with them all that leads over them.
+pub(super) async fn remove(connection: &Connection, names: &[&str]) -> Result<(), NetworkError> {
+    for name in names {
         if let Some(link) = connection.find(name).await? {
             let delete = connection.handle.link().del(link.header.index).execute();
             request(|| format!("remove interface '{name}'"), delete).await?;
@@ -161,8 +194,11 @@ pub(super) fn settings(interface: &str) -> Result<(), NetworkError> {
     sysctl::ensure(&format!("net/ipv4/conf/{interface}/rp_filter"), if filters { "2" } else { "0" })
 }
 
-/// Whether the address is this host's, and what fits into a packet of the tunnel.
-async fn underlay(connection: &Connection, data_address: IpAddr) -> Result<(bool, u32), NetworkError> {
+/// The MTU of the interface with this address; `None` if it is not this host's.
+pub(super) async fn mtu_at(
+    connection: &Connection,
+    data_address: IpAddr,
+) -> Result<Option<u32>, NetworkError> {
     let addresses = connection.handle.address().get().set_address_filter(data_address).execute();
     let addresses: Vec<_> = request(|| "list addresses".to_owned(), addresses.try_collect()).await?;
     let has = |attribute: &AddressAttribute| {
@@ -182,19 +218,5 @@ async fn underlay(connection: &Connection, data_address: IpAddr) -> Result<(bool
         // Translated on the way to this host.
         None => None,
     };
-    let overhead = if data_address.is_ipv4() { OVERHEAD_V4 } else { OVERHEAD_V6 };
-    Ok((owner.is_some(), mtu.unwrap_or(ETHERNET).saturating_sub(overhead)))
-}
-
-/// Whether it is the tunnel that is wanted; address and port can not be changed later.
-fn leads_from(link: &LinkMessage, address: Option<IpAddr>, port: u16) -> bool {
-    let Some(data) = vxlan(link) else { return false };
-    let local = data.iter().find_map(|info| match info {
-        InfoVxlan::Local(address) => Some(IpAddr::V4(*address)),
-        InfoVxlan::Local6(address) => Some(IpAddr::V6(*address)),
-        _ => None,
-    });
-    local.filter(|local| !local.is_unspecified()) == address
-        && data.contains(&InfoVxlan::Port(port))
-        && data.contains(&InfoVxlan::Id(VNI))
+    Ok(mtu)
 }

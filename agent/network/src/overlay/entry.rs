@@ -6,6 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
+use super::underlay::Route;
+
 /// First octets of a node's hardware address in the tunnel (locally administered, unicast); its number ends it.
 const NODE_MARK: [u8; 4] = [0x02, 0x73, 0, 0];
 /// The table and the packet mark of node 0; the packet filter knows marks by the first octet.
@@ -16,10 +18,23 @@ pub(super) const MAIN: u32 = 254;
 /// An interface of ours that has addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Device {
-    /// To the other nodes.
-    Tunnel,
+    /// VXLAN between the hosts' own addresses.
+    Plain,
+    /// VXLAN inside WireGuard.
+    Tunnelled,
+    /// Carries that, and encrypted networks.
+    WireGuard,
     /// Has the gateway addresses of all networks.
     Gateways,
+}
+
+impl Device {
+    pub(super) const VXLAN: [Self; 2] = [Self::Plain, Self::Tunnelled];
+
+    /// The one by which containers' packets leave on a route.
+    pub(super) fn of(route: Route) -> Self {
+        if route == Route::Plain { Self::Plain } else { Self::Tunnelled }
+    }
 }
 
 /// A family of addresses.
@@ -48,9 +63,9 @@ pub(super) enum Key {
     /// An address of this host.
     Address(Device, IpAddr),
     /// Where packets for the hardware address of a node go.
-    Forward(u16),
+    Forward(Device, u16),
     /// The hardware address of a next hop.
-    Neighbour(u16, Family),
+    Neighbour(Device, u16, Family),
     /// A rule.
     Rule(Family, Rule),
     /// A route: its table and destination.
@@ -60,13 +75,21 @@ pub(super) enum Key {
 }
 
 impl Key {
+    /// The interface that it is a setting of.
+    pub(super) fn device(self) -> Option<Device> {
+        match self {
+            Self::Address(device, _) | Self::Forward(device, _) | Self::Neighbour(device, ..) => Some(device),
+            _ => None,
+        }
+    }
+
     /// The family that a kernel must know for it.
     pub(super) fn family(self) -> Family {
         match self {
             Self::Address(_, address) => Family::of(address),
             // The device's own affair, whatever family leads to the node.
-            Self::Forward(_) => Family::V4,
-            Self::Neighbour(_, family) | Self::Rule(family, _) => family,
+            Self::Forward(..) => Family::V4,
+            Self::Neighbour(.., family) | Self::Rule(family, _) => family,
             Self::Route(_, destination) | Self::Encrypted(destination) => Family::of(destination.addr()),
         }
     }
@@ -80,7 +103,9 @@ pub(super) enum Value {
     /// Of a forwarding entry: the node's data address.
     At(IpAddr),
     /// Of a route: by this node.
-    Via(u16),
+    Via { node: u16, device: Device, mtu: u32 },
+    /// Of a route into WireGuard.
+    Mtu(u32),
     /// Of a route: nowhere.
     Unreachable,
 }
@@ -130,6 +155,16 @@ pub(super) fn own_address(number: u16, family: Family) -> IpAddr {
         Family::V4 => next_hop(number, family),
         Family::V6 => Ipv6Addr::new(0xfd73, 0x7678, 0, 0, 0, 0, 0, number).into(),
     }
+}
+
+/// Where other nodes reach a node through the overlay, on whichever route works.
+pub fn node_address(number: u16) -> IpAddr {
+    own_address(number, Family::V4)
+}
+
+/// A node's addresses of both families.
+pub(crate) fn own_addresses(number: u16) -> [IpAddr; 2] {
+    Family::BOTH.map(|family| own_address(number, family))
 }
 
 /// The node that this next hop stands for.

@@ -56,7 +56,7 @@ impl Kernel {
         };
         let Some(message) = message::write(key, value, self.interfaces) else {
             // It went with its interface, or is there for the sake of others that are not.
-            let (Some(_), Key::Route(..) | Key::Forward(_) | Key::Encrypted(_)) = (value, key) else {
+            let (Some(_), Key::Route(..) | Key::Forward(..) | Key::Encrypted(_)) = (value, key) else {
                 return Ok(());
             };
             let source =

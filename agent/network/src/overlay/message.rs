@@ -10,10 +10,11 @@ use rtnetlink::{
     },
     packet_route::{
         AddressFamily, RouteNetlinkMessage,
-        address::{AddressAttribute, AddressHeaderFlags, AddressMessage},
+        address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope},
         neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState},
         route::{
-            RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteProtocol, RouteScope, RouteType,
+            RouteAddress, RouteAttribute, RouteFlags, RouteMessage, RouteMetric, RouteProtocol, RouteScope,
+            RouteType,
         },
         rule::{RuleAction, RuleAttribute, RuleFlags, RuleMessage},
     },
@@ -23,6 +24,7 @@ use super::entry::{
     Device, Family, Key, MAIN, Rule, Value, next_hop, node_mac, node_of_hop, node_of_mac, node_of_mark,
     return_mark,
 };
+use super::underlay::ROUTE_PREFIX;
 
 /// Who made a route or a rule.
 pub(super) const OURS: RouteProtocol = RouteProtocol::Other(82);
@@ -38,24 +40,27 @@ const MARK_MASK: u32 = 0xff00_0000;
 type Message = NetlinkMessage<RouteNetlinkMessage>;
 
 /// Numbers of our interfaces.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Interfaces {
-    /// None while there are no other nodes to be reached.
-    pub(super) tunnel: Option<u32>,
-    /// None while there are no encrypted networks.
-    pub(super) encrypted: Option<u32>,
+    pub(super) plain: Option<u32>,
+    pub(super) tunnelled: Option<u32>,
+    pub(super) wireguard: Option<u32>,
     pub(super) gateways: u32,
 }
 
 impl Interfaces {
-    /// Whether this is one of them.
-    pub(super) fn has(self, index: u32) -> bool {
-        [self.tunnel, self.encrypted, Some(self.gateways)].contains(&Some(index))
+    /// Which of them has this index.
+    pub(super) fn device(self, index: u32) -> Option<Device> {
+        [Device::Plain, Device::Tunnelled, Device::WireGuard, Device::Gateways]
+            .into_iter()
+            .find(|device| self.index(*device) == Some(index))
     }
 
-    fn index(self, device: Device) -> Option<u32> {
+    pub(super) fn index(self, device: Device) -> Option<u32> {
         match device {
-            Device::Tunnel => self.tunnel,
+            Device::Plain => self.plain,
+            Device::Tunnelled => self.tunnelled,
+            Device::WireGuard => self.wireguard,
             Device::Gateways => Some(self.gateways),
         }
     }
@@ -66,21 +71,27 @@ pub(super) fn write(key: Key, value: Option<Value>, interfaces: Interfaces) -> O
     use RouteNetlinkMessage as M;
     let is_new = value.is_some();
     let inner = match key {
+        Key::Address(Device::WireGuard, at) => {
+            either(is_new, M::NewAddress, M::DelAddress, inner_address(interfaces.wireguard?, at))
+        }
         Key::Address(device, at) => {
             either(is_new, M::NewAddress, M::DelAddress, address(interfaces.index(device)?, at))
         }
-        Key::Forward(node) => {
-            either(is_new, M::NewNeighbour, M::DelNeighbour, forward(interfaces.tunnel?, node, value))
+        Key::Forward(device, node) => {
+            either(is_new, M::NewNeighbour, M::DelNeighbour, forward(interfaces.index(device)?, node, value))
         }
-        Key::Neighbour(node, family) => {
-            either(is_new, M::NewNeighbour, M::DelNeighbour, neighbour(interfaces.tunnel?, node, family))
-        }
+        Key::Neighbour(device, node, family) => either(
+            is_new,
+            M::NewNeighbour,
+            M::DelNeighbour,
+            neighbour(interfaces.index(device)?, node, family),
+        ),
         Key::Rule(family, which) => either(is_new, M::NewRule, M::DelRule, rule(family, which)),
         Key::Route(table, destination) => {
             either(is_new, M::NewRoute, M::DelRoute, route(interfaces, table, destination, value)?)
         }
         Key::Encrypted(network) => {
-            either(is_new, M::NewRoute, M::DelRoute, encrypted(interfaces.encrypted?, network, is_new))
+            either(is_new, M::NewRoute, M::DelRoute, encrypted(interfaces.wireguard?, network, value))
         }
     };
     let mut message = Message::from(inner);
@@ -117,6 +128,14 @@ pub(super) fn address(index: u32, address: IpAddr) -> AddressMessage {
     // Nobody else can have it, so nobody need be asked.
     message.header.flags = AddressHeaderFlags::Nodad;
     message.attributes = vec![AddressAttribute::Local(address), AddressAttribute::Address(address)];
+    message
+}
+
+/// It brings the route to the other nodes' addresses of its range, with itself as the source.
+fn inner_address(index: u32, at: IpAddr) -> AddressMessage {
+    let mut message = address(index, at);
+    message.header.prefix_len = ROUTE_PREFIX;
+    message.header.scope = AddressScope::Link;
     message
 }
 
@@ -199,12 +218,13 @@ fn route(
         RouteAttribute::Priority(METRIC),
     ];
     match value {
-        Some(Value::Via(node)) => {
+        Some(Value::Via { node, device, mtu }) => {
+            message.attributes.push(RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)]));
             message.header.kind = RouteType::Unicast;
             message.header.flags = RouteFlags::Onlink;
             let hop = next_hop(node, Family::of(destination.addr()));
             message.attributes.push(RouteAttribute::Gateway(RouteAddress::from(hop)));
-            message.attributes.push(RouteAttribute::Oif(interfaces.tunnel?));
+            message.attributes.push(RouteAttribute::Oif(interfaces.index(device)?));
         }
         Some(_) => message.header.kind = RouteType::Unreachable,
         // Whatever it is.
@@ -213,7 +233,7 @@ fn route(
     Some(message)
 }
 
-fn encrypted(interface: u32, network: IpNet, is_new: bool) -> RouteMessage {
+fn encrypted(interface: u32, network: IpNet, value: Option<Value>) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = wire(Family::of(network.addr()));
     message.header.destination_prefix_length = network.prefix_len();
@@ -226,7 +246,11 @@ fn encrypted(interface: u32, network: IpNet, is_new: bool) -> RouteMessage {
         RouteAttribute::Oif(interface),
     ];
     // One that goes may be from an agent that gave it another.
-    message.attributes.extend(is_new.then_some(RouteAttribute::Priority(METRIC)));
+    if let Some(Value::Mtu(mtu)) = value {
+        message
+            .attributes
+            .extend([RouteAttribute::Priority(METRIC), RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)])]);
+    }
     message
 }
 
@@ -271,9 +295,7 @@ pub(super) fn read(answer: &RouteNetlinkMessage, interfaces: Interfaces) -> Opti
 }
 
 fn read_address(message: &AddressMessage, interfaces: Interfaces) -> Option<(Key, Value)> {
-    let devices = [Device::Tunnel, Device::Gateways];
-    let device =
-        devices.into_iter().find(|device| interfaces.index(*device) == Some(message.header.index))?;
+    let device = interfaces.device(message.header.index)?;
     let address = message.attributes.iter().find_map(|attribute| match attribute {
         AddressAttribute::Address(address) => Some(*address),
         _ => None,
@@ -283,7 +305,7 @@ fn read_address(message: &AddressMessage, interfaces: Interfaces) -> Option<(Key
 }
 
 fn read_neighbour(message: &NeighbourMessage, interfaces: Interfaces) -> Option<(Key, Value)> {
-    (interfaces.tunnel == Some(message.header.ifindex)).then_some(())?;
+    let device = interfaces.device(message.header.ifindex)?;
     let node = message.attributes.iter().find_map(|attribute| match attribute {
         NeighbourAttribute::LinkLayerAddress(mac) => node_of_mac(mac),
         _ => None,
@@ -293,10 +315,10 @@ fn read_neighbour(message: &NeighbourMessage, interfaces: Interfaces) -> Option<
         _ => None,
     })?;
     if message.header.family == AddressFamily::Bridge {
-        return Some((Key::Forward(node), Value::At(destination)));
+        return Some((Key::Forward(device, node), Value::At(destination)));
     }
     let is_ours = message.header.state == NeighbourState::Permanent && node_of_hop(destination) == Some(node);
-    is_ours.then_some((Key::Neighbour(node, Family::of(destination)), Value::Present))
+    is_ours.then_some((Key::Neighbour(device, node, Family::of(destination)), Value::Present))
 }
 
 fn read_neighbour_address(address: &NeighbourAddress) -> Option<IpAddr> {
@@ -332,7 +354,8 @@ fn read_route(message: &RouteMessage, interfaces: Interfaces) -> Option<(Key, Va
     let family = if message.header.address_family == AddressFamily::Inet { Family::V4 } else { Family::V6 };
     let mut destination = family.everything().addr();
     let mut hop = None;
-    let mut interface = None;
+    let mut device = None;
+    let mut mtu = u32::MAX;
     for attribute in &message.attributes {
         match attribute {
             RouteAttribute::Table(number) => table = *number,
@@ -340,19 +363,23 @@ fn read_route(message: &RouteMessage, interfaces: Interfaces) -> Option<(Key, Va
             RouteAttribute::Destination(RouteAddress::Inet6(address)) => destination = IpAddr::V6(*address),
             RouteAttribute::Gateway(RouteAddress::Inet(address)) => hop = node_of_hop(IpAddr::V4(*address)),
             RouteAttribute::Gateway(RouteAddress::Inet6(address)) => hop = node_of_hop(IpAddr::V6(*address)),
-            RouteAttribute::Oif(index) => interface = Some(*index),
+            RouteAttribute::Oif(index) => device = interfaces.device(*index),
+            RouteAttribute::Metrics(metrics) => {
+                if let [RouteMetric::Mtu(bytes)] = metrics[..] {
+                    mtu = bytes;
+                }
+            }
             _ => {}
         }
     }
     let destination = IpNet::new(destination, message.header.destination_prefix_length).ok()?;
     let value = match message.header.kind {
         RouteType::Unreachable => Value::Unreachable,
-        _ if interface.is_some() && interface == interfaces.encrypted => {
-            return Some((Key::Encrypted(destination), Value::Present));
+        _ if device == Some(Device::WireGuard) => {
+            return Some((Key::Encrypted(destination), Value::Mtu(mtu)));
         }
         // Those to tasks of this host go with their interfaces.
-        _ if interface != interfaces.tunnel => return None,
-        _ => Value::Via(hop?),
+        _ => Value::Via { node: hop?, device: device?, mtu },
     };
     Some((Key::Route(table, destination), value))
 }
@@ -361,7 +388,7 @@ fn read_route(message: &RouteMessage, interfaces: Interfaces) -> Option<(Key, Va
 pub(super) fn describe(key: Key) -> String {
     match key {
         Key::Address(_, address) => format!("address {address} of this host on overlay networks"),
-        Key::Forward(node) | Key::Neighbour(node, _) => format!("the forwarding entry for node {node}"),
+        Key::Forward(_, node) | Key::Neighbour(_, node, _) => format!("the forwarding entry for node {node}"),
         Key::Rule(_, Rule::Node(node)) => format!("the routing rule for replies via node {node}"),
         Key::Rule(..) => "the routing rules for replies via other nodes".to_owned(),
         Key::Encrypted(network) => format!("the encrypted route to {network}"),

@@ -3,34 +3,34 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
 };
 
 use ipnet::IpNet;
 
-use crate::tunnel::{Peer, PrivateKey, PublicKey};
+use crate::tunnel::{Peer, PrivateKey, process::Launcher};
 
 use super::entry::{Device, Family, Key, MAIN, Rule, Value, own_address, return_mark};
+use super::paths::{Path, Paths, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD};
+use super::state::MIN_IPV6_MTU;
+use super::underlay::{Encryption, Route, Underlay};
+use super::wireguard;
 
 /// All that a host has to know to reach the tasks of the others.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OverlaySet {
-    /// The number of this host; 0 while it has none, and then it reaches nobody.
-    pub own: u16,
-    /// The UDP port to which packets for containers go, the same on all nodes.
-    pub port: u16,
-    /// Where packets of containers reach each node, this one too, by number.
-    pub nodes: BTreeMap<u16, IpAddr>,
+    /// The nodes.
+    pub underlay: Underlay,
     /// Ranges of the networks, by id.
     pub networks: BTreeMap<String, Vec<IpNet>>,
     /// The number of the node that has a task, by address of the task. Those of this host may be left out.
     pub tasks: BTreeMap<IpAddr, u16>,
     /// Ids of networks whose packets go from node to node encrypted, or not at all.
     pub encrypted: BTreeSet<String>,
-    /// By which other nodes know this one there; without it encrypted networks end at this host.
+    /// This node's key for WireGuard.
     pub own_key: Option<PrivateKey>,
-    /// By which nodes are known there, by number.
-    pub keys: BTreeMap<u16, PublicKey>,
+    /// For a kernel without WireGuard; `None`: it then runs on a thread of this process.
+    pub launcher: Option<Launcher>,
 }
 
 /// What is new, changed, or gone (`None`). Nodes and encrypted networks change seldom: for them the whole set is given again.
@@ -47,10 +47,17 @@ pub(super) type Entries = BTreeMap<Key, Option<Value>>;
 
 impl OverlaySet {
     /// Every entry there is to be.
-    pub(super) fn entries(&self) -> BTreeMap<Key, Value> {
-        let nodes = self.nodes.iter().flat_map(|(number, at)| self.node(*number, *at));
+    pub(super) fn entries(&self, paths: &Paths) -> BTreeMap<Key, Value> {
+        let nodes = self
+            .underlay
+            .peers()
+            .filter_map(|(number, peer)| {
+                Some(node(number, self.plain_address(peer.address), paths.get(number)?))
+            })
+            .flatten()
+            .chain(self.own_entries());
         let networks = self.networks.values().flatten().flat_map(|subnet| network(*subnet));
-        let tasks = self.tasks.iter().filter_map(|(address, node)| self.task(*address, *node));
+        let tasks = self.tasks.iter().filter_map(|(address, node)| self.task(*address, *node, paths));
         let rules =
             Family::BOTH.into_iter().flat_map(|family| [Rule::Skip, Rule::End].map(|rule| (family, rule)));
         let rules = rules.map(|(family, rule)| (Key::Rule(family, rule), Value::Present));
@@ -63,7 +70,7 @@ impl OverlaySet {
     }
 
     /// Takes the change in; the entries that it touches, as they are to be.
-    pub(super) fn change(&mut self, change: OverlayChange) -> Entries {
+    pub(super) fn change(&mut self, change: OverlayChange, paths: &Paths) -> Entries {
         let mut entries = Entries::new();
         for (id, subnets) in change.networks {
             let old = match &subnets {
@@ -81,7 +88,7 @@ impl OverlaySet {
                 None => self.tasks.remove(&address),
             };
             let (old, new) = [old, node]
-                .map(|node| node.and_then(|node| self.task(address, node)).into_iter().collect())
+                .map(|node| node.and_then(|node| self.task(address, node, paths)).into_iter().collect())
                 .into();
             replace(&mut entries, old, new);
         }
@@ -92,66 +99,114 @@ impl OverlaySet {
         self.encrypted.iter().filter_map(|id| self.networks.get(id)).flatten()
     }
 
-    fn is_encrypted(&self, address: IpAddr) -> bool {
+    pub(super) fn is_encrypted(&self, address: IpAddr) -> bool {
         self.encrypted_ranges().any(|range| range.contains(&address))
     }
 
-    /// The UDP port to which encrypted packets go: the next one.
-    pub(super) fn encrypted_port(&self) -> u16 {
-        self.port.checked_add(1).unwrap_or(self.port - 1)
+    /// Whether anything is to be encrypted for other hosts.
+    pub fn needs_wireguard(&self) -> bool {
+        let encrypts = self.underlay.encryption != Encryption::Off || !self.encrypted.is_empty();
+        encrypts && self.underlay.own_node().is_some() && self.underlay.peers().next().is_some()
     }
 
-    /// Nodes that have tasks on encrypted networks, as the tunnel to them knows them.
-    pub(super) fn peers(&self) -> Vec<Peer> {
-        let mut behind: BTreeMap<u16, Vec<IpNet>> = BTreeMap::new();
-        for (address, node) in &self.tasks {
-            if !self.is_here(*node) && self.is_encrypted(*address) {
-                behind.entry(*node).or_default().push((*address).into());
+    fn tasks_in(&self, range: &IpNet) -> impl Iterator<Item = (&IpAddr, &u16)> {
+        self.tasks.range(range.network()..=range.broadcast())
+    }
+
+    /// The nodes with tasks on an encrypted network on which this host has one too.
+    pub(super) fn encrypted_neighbours(&self) -> BTreeSet<u16> {
+        let shared = self
+            .encrypted_ranges()
+            .filter(|range| self.tasks_in(range).any(|(_, node)| *node == self.underlay.own));
+        shared.flat_map(|range| self.tasks_in(range)).map(|(_, node)| *node).collect()
+    }
+
+    /// A node as WireGuard knows it, without its tasks.
+    pub(super) fn peer(&self, paths: &Paths, number: u16) -> Option<Peer> {
+        let own = self.underlay.own_node()?;
+        let node = self.underlay.nodes.get(&number)?;
+        let endpoint = paths.endpoint(&self.underlay, number)?;
+        let keepalive =
+            !node.is_outbound_only && (own.is_outbound_only || endpoint.port() == self.underlay.port);
+        Some(Peer {
+            key: node.key.filter(|key| Some(*key) != own.key)?,
+            endpoint,
+            allowed: self.underlay.inner_ranges(number),
+            keepalive,
+        })
+    }
+
+    /// All peers of WireGuard. Tasks of encrypted networks are behind their own node, never behind a relay.
+    pub(super) fn peers(&self, paths: &Paths) -> Vec<Peer> {
+        let mut tasks: BTreeMap<u16, Vec<IpNet>> = BTreeMap::new();
+        for (address, node) in self.encrypted_ranges().flat_map(|range| self.tasks_in(range)) {
+            tasks.entry(*node).or_default().push((*address).into());
+        }
+        // A host that has joined again may be listed twice, with one key.
+        let mut peers = BTreeMap::new();
+        for number in self.underlay.nodes.keys() {
+            let tasks = tasks.remove(number).unwrap_or_default();
+            let is_needed = self.underlay.encryption != Encryption::Off || !tasks.is_empty();
+            if is_needed && let Some(mut peer) = self.peer(paths, *number) {
+                let allowed = std::mem::take(&mut peer.allowed);
+                peers.entry(peer.key).or_insert(peer).allowed.extend(allowed.into_iter().chain(tasks));
             }
         }
-        let peer = |(node, allowed)| {
-            let endpoint = SocketAddr::new(*self.nodes.get(&node)?, self.encrypted_port());
-            Some(Peer { key: *self.keys.get(&node)?, endpoint, allowed })
-        };
-        behind.into_iter().filter_map(peer).collect()
+        peers.into_values().collect()
     }
 
-    fn node(&self, number: u16, data_address: IpAddr) -> Vec<(Key, Value)> {
-        if number == self.own {
-            let own = Family::BOTH.map(|family| Key::Address(Device::Tunnel, own_address(number, family)));
-            return own.map(|key| (key, Value::Present)).into();
-        }
-        if self.is_here(number) {
-            return Vec::new();
-        }
-        let mut entries = vec![(Key::Forward(number), Value::At(data_address))];
-        for family in Family::BOTH {
-            let back = Key::Route(return_mark(number), family.everything());
-            entries.extend([
-                (Key::Neighbour(number, family), Value::Present),
-                (Key::Route(MAIN, own_address(number, family).into()), Value::Via(number)),
-                (Key::Rule(family, Rule::Node(number)), Value::Present),
-                (back, Value::Via(number)),
-            ]);
-        }
-        entries
+    /// Plain VXLAN reaches only addresses of this host's family.
+    fn plain_address(&self, address: IpAddr) -> Option<IpAddr> {
+        self.underlay
+            .own_node()
+            .is_some_and(|own| own.address.is_ipv4() == address.is_ipv4())
+            .then_some(address)
     }
 
-    /// Whether packets for the node need not leave this host. Two agents of one host have the same data address, and each
-    /// has routes to its own tasks.
-    fn is_here(&self, number: u16) -> bool {
-        let own = self.nodes.get(&self.own);
-        number == self.own || own.is_some() && self.nodes.get(&number) == own
+    fn own_entries(&self) -> impl Iterator<Item = (Key, Value)> {
+        let own = self.underlay.own;
+        let outer = Device::VXLAN.into_iter().flat_map(move |device| {
+            Family::BOTH.map(|family| Key::Address(device, own_address(own, family)))
+        });
+        let inner =
+            Route::encrypted().map(move |route| Key::Address(Device::WireGuard, route.inner_address(own)));
+        outer.chain(inner).map(|key| (key, Value::Present))
     }
 
-    fn task(&self, address: IpAddr, node: u16) -> Option<(Key, Value)> {
-        let entry = match self.is_encrypted(address) {
-            // The tunnel knows which node has it.
-            true => (Key::Encrypted(address.into()), Value::Present),
-            false => (Key::Route(MAIN, address.into()), Value::Via(node)),
-        };
-        (!self.is_here(node)).then_some(entry)
+    fn task(&self, address: IpAddr, node: u16, paths: &Paths) -> Option<(Key, Value)> {
+        let path = paths.get(node)?;
+        let family = Family::of(address);
+        if !self.is_encrypted(address) {
+            return Some((Key::Route(MAIN, address.into()), via(node, path, family)));
+        }
+        // WireGuard knows which node has it, and carries it without VXLAN.
+        let mtu = path.mtu + VXLAN_OVERHEAD - if path.route == Route::Plain { WIREGUARD_OVERHEAD } else { 0 };
+        Some((Key::Encrypted(address.into()), Value::Mtu(allowed_mtu(mtu.min(wireguard::MTU), family))))
     }
+}
+
+/// Both interfaces of VXLAN know every node, so that probes can try the one that is not in use.
+fn node(number: u16, plain_address: Option<IpAddr>, path: Path) -> Vec<(Key, Value)> {
+    let mut entries =
+        vec![(Key::Forward(Device::Tunnelled, number), Value::At(path.route.inner_address(number)))];
+    entries.extend(plain_address.map(|address| (Key::Forward(Device::Plain, number), Value::At(address))));
+    for family in Family::BOTH {
+        entries.extend(Device::VXLAN.map(|device| (Key::Neighbour(device, number, family), Value::Present)));
+        entries.extend([
+            (Key::Route(MAIN, own_address(number, family).into()), via(number, path, family)),
+            (Key::Rule(family, Rule::Node(number)), Value::Present),
+            (Key::Route(return_mark(number), family.everything()), via(number, path, family)),
+        ]);
+    }
+    entries
+}
+
+fn via(node: u16, path: Path, family: Family) -> Value {
+    Value::Via { node, device: Device::of(path.route), mtu: allowed_mtu(path.mtu, family) }
+}
+
+fn allowed_mtu(mtu: u32, family: Family) -> u32 {
+    if family == Family::V6 { mtu.max(MIN_IPV6_MTU) } else { mtu }
 }
 
 /// What goes and does not come again is to go.

@@ -7,16 +7,18 @@ use std::{
     time::Duration,
 };
 
-use nix::libc::{ENOBUFS, MSG_DONTWAIT, RTM_DELLINK, RTM_DELNEIGH, RTM_DELROUTE, RTM_DELRULE, RTM_NEWLINK};
+use nix::libc::{
+    ENOBUFS, MSG_DONTWAIT, RTM_DELADDR, RTM_DELLINK, RTM_DELNEIGH, RTM_DELROUTE, RTM_DELRULE, RTM_NEWLINK,
+};
 use rtnetlink::{
-    MulticastGroup::{Ipv4Route, Ipv4Rule, Ipv6Route, Ipv6Rule, Link, Neigh},
+    MulticastGroup::{Ipv4Ifaddr, Ipv4Route, Ipv4Rule, Ipv6Route, Ipv6Rule, Link, Neigh},
     packet_core::{NetlinkMessage, NetlinkPayload},
     packet_route::{RouteNetlinkMessage, link::LinkFlags},
     sys::{AsyncSocket, AsyncSocketExt, Socket, TokioSocket, protocols::NETLINK_ROUTE},
 };
 use tokio::{sync::Mutex, task::JoinHandle};
 
-use super::{State, describe, message};
+use super::{message, state::State};
 use crate::error::NetworkError;
 
 /// Much is taken away in one go; what is left is looked at after it.
@@ -58,7 +60,7 @@ impl Watcher {
 fn listen() -> io::Result<TokioSocket> {
     let mut socket = TokioSocket::new(NETLINK_ROUTE)?;
     socket.socket_mut().bind_auto()?;
-    for group in [Link, Neigh, Ipv4Route, Ipv6Route, Ipv4Rule, Ipv6Rule] {
+    for group in [Link, Neigh, Ipv4Ifaddr, Ipv4Route, Ipv6Route, Ipv4Rule, Ipv6Rule] {
         socket.socket_ref().add_membership(group as u32)?;
     }
     // With less room, notifications are lost sooner, and everything is read back then.
@@ -94,9 +96,9 @@ fn is_loss(state: &State, notification: &[u8]) -> Option<bool> {
         // Every container brings several of these, which take long to parse. Index and flags are in the header.
         kind @ (RTM_NEWLINK | RTM_DELLINK) => {
             let is_up = kind == RTM_NEWLINK && number(24)? & LinkFlags::Up.bits() != 0;
-            Some(interfaces.has(number(20)?) && !is_up)
+            Some(interfaces.device(number(20)?).is_some() && !is_up)
         }
-        RTM_DELROUTE | RTM_DELRULE | RTM_DELNEIGH => {
+        RTM_DELROUTE | RTM_DELRULE | RTM_DELNEIGH | RTM_DELADDR => {
             let parsed = NetlinkMessage::<RouteNetlinkMessage>::deserialize(notification).ok()?;
             let NetlinkPayload::InnerMessage(change) = parsed.payload else { return None };
             Some(state.applied.contains_key(&message::read(&change, interfaces)?.0))
@@ -108,15 +110,10 @@ fn is_loss(state: &State, notification: &[u8]) -> Option<bool> {
 async fn repair(state: &Weak<Mutex<Option<State>>>) {
     let Some(state) = state.upgrade() else { return };
     let mut state = state.lock().await;
-    let Some(State { wanted, .. }) = state.as_ref() else { return };
-    let wanted = wanted.clone();
-    match State::renew(&mut state, wanted).await {
-        Ok(0) => {}
-        Ok(count) => {
-            tracing::warn!(count, "another program removed routes of the cluster's networks; restored them");
-        }
-        Err(error) => {
-            tracing::error!(error = describe(&error), "cannot restore routes that another program removed");
-        }
+    // It reports its own failure.
+    if let Some(state) = state.as_mut()
+        && let Ok(count @ 1..) = state.renew().await
+    {
+        tracing::warn!(count, "another program removed routes of the cluster's networks; restored them");
     }
 }

@@ -2,26 +2,26 @@
 //! queue is lost, as on any wire, and whoever cares sends it again.
 
 use std::{
+    collections::BTreeMap,
     io,
     net::{IpAddr, SocketAddr, UdpSocket},
-    ops::Range,
     os::fd::OwnedFd,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use agent_runtime::Tun;
-use boringtun::noise::{Tunn, TunnResult};
+use boringtun::noise::{Packet, Tunn, TunnResult};
 use parking_lot::Mutex;
 use rustix::{
     event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll},
     io::Errno,
 };
 
-use super::{Counts, Peer, PrivateKey, peers::Peers};
+use super::{KEEPALIVE_SECONDS, Peer, PrivateKey, PublicKey, peers::Peers};
 
 /// Larger than any packet with what encryption adds.
 const ROOM: usize = 65_535 + 128;
@@ -30,10 +30,18 @@ const TURN: usize = 64;
 /// The protocol's own times are whole seconds.
 const TICK: Duration = Duration::from_secs(1);
 
+/// Packets from the wire.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    pub(super) accepted: AtomicU64,
+    pub(super) refused: AtomicU64,
+}
+
 /// What the thread is told.
 #[derive(Debug)]
 pub(super) struct Orders {
     peers: Mutex<Vec<Peer>>,
+    redials: Mutex<BTreeMap<PublicKey, SocketAddr>>,
     is_over: AtomicBool,
     /// Readable when there is something new.
     bell: OwnedFd,
@@ -41,7 +49,7 @@ pub(super) struct Orders {
 
 /// Both ends of a tunnel, and all that belongs to it.
 pub(super) struct Carrier {
-    pub(super) interface: Arc<Tun>,
+    pub(super) interface: Tun,
     pub(super) socket: UdpSocket,
     pub(super) key: PrivateKey,
     pub(super) orders: Arc<Orders>,
@@ -60,12 +68,27 @@ struct Work<'a> {
 impl Orders {
     pub(super) fn new() -> io::Result<Self> {
         let bell = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        Ok(Self { peers: Mutex::default(), is_over: AtomicBool::new(false), bell })
+        Ok(Self { peers: Mutex::default(), redials: Mutex::default(), is_over: AtomicBool::new(false), bell })
     }
 
     pub(super) fn set_peers(&self, peers: Vec<Peer>) {
         *self.peers.lock() = peers;
         self.ring();
+    }
+
+    pub(super) fn redial(&self, peer: &Peer) {
+        self.redials.lock().insert(peer.key, peer.endpoint);
+        self.peers
+            .lock()
+            .iter_mut()
+            .filter(|known| known.key == peer.key)
+            .for_each(|known| known.clone_from(peer));
+        self.ring();
+    }
+
+    /// Once the thread has ended, they have the endpoints that it learnt.
+    pub(super) fn peers(&self) -> Vec<Peer> {
+        self.peers.lock().clone()
     }
 
     /// The thread is to end.
@@ -95,7 +118,7 @@ impl Carrier {
             }
             if outward && let Err(error) = work.outward() {
                 // Whoever took the interface away took the routes into it, too.
-                return tracing::error!(%error, "encrypted networks are cut off: their interface is gone");
+                return tracing::error!(%error, "the tunnel's interface is gone");
             }
             if inward {
                 work.inward();
@@ -105,13 +128,16 @@ impl Carrier {
                 due = Instant::now() + TICK;
             }
         }
+        for peer in self.orders.peers.lock().iter_mut() {
+            peer.endpoint = work.peers.endpoint(&peer.key).unwrap_or(peer.endpoint);
+        }
     }
 
     /// Waits for something to do: orders, packets of the interface, packets of the wire.
     fn wait(&self, time: Duration) -> [bool; 3] {
         let mut sources = [
             PollFd::new(&self.orders.bell, PollFlags::IN),
-            PollFd::new(&*self.interface, PollFlags::IN),
+            PollFd::new(&self.interface, PollFlags::IN),
             PollFd::new(&self.socket, PollFlags::IN),
         ];
         let time = Timespec::try_from(time).ok();
@@ -129,14 +155,18 @@ impl Carrier {
 impl Work<'_> {
     /// Learns who the peers are.
     fn meet(&mut self) {
-        let peers = self.ends.orders.peers.lock().clone();
-        let new = self.peers.set(&peers);
+        let new = self.peers.set(&self.ends.orders.peers());
         self.greet(new);
+        let redials = std::mem::take(&mut *self.ends.orders.redials.lock());
+        for (key, endpoint) in redials {
+            let number = self.peers.reset(key, endpoint);
+            self.greet(number);
+        }
     }
 
-    /// Begins a session with those who are new to us. They may still have one with the agent that ran here before, and
+    /// Begins a session with those who are new to us. They may still have one with the process that ran here before, and
     /// would go on sending what nobody can read.
-    fn greet(&mut self, new: Range<u32>) {
+    fn greet(&mut self, new: impl IntoIterator<Item = u32>) {
         for number in new {
             let Some(session) = self.peers.session(number) else { continue };
             if let TunnResult::WriteToNetwork(hello) =
@@ -154,13 +184,20 @@ impl Work<'_> {
             if let TunnResult::WriteToNetwork(packet) = session.tunn.update_timers(&mut self.made) {
                 self.ends.send(packet, session.endpoint);
             }
+            session.ticks = (session.ticks + 1) % KEEPALIVE_SECONDS;
+            if session.keepalive
+                && session.ticks == 0
+                && let TunnResult::WriteToNetwork(packet) = session.tunn.encapsulate(&[], &mut self.made)
+            {
+                self.ends.send(packet, session.endpoint);
+            }
         }
     }
 
     /// Encrypts what the kernel sent into the interface. An error when that is gone.
     fn outward(&mut self) -> io::Result<()> {
         for _ in 0..TURN {
-            let length = match rustix::io::read(&*self.ends.interface, &mut self.read) {
+            let length = match rustix::io::read(&self.ends.interface, &mut self.read) {
                 Ok(length) => length,
                 Err(Errno::AGAIN | Errno::INTR) => break,
                 Err(errno) => return Err(errno.into()),
@@ -201,11 +238,15 @@ impl Work<'_> {
         };
         let number = self.peers.sender(&checked)?;
         let session = self.peers.session(number)?;
-        let (inner, source) = match session.tunn.decapsulate(Some(from.ip()), packet, &mut self.made) {
+        let result = session.tunn.decapsulate(Some(from.ip()), packet, &mut self.made);
+        if is_authentic(&checked, &result) {
+            session.endpoint = from;
+        }
+        let (inner, source) = match result {
             TunnResult::Done => return Some(false),
             TunnResult::Err(_) => return None,
             TunnResult::WriteToNetwork(reply) => {
-                self.ends.send(reply, session.endpoint);
+                self.ends.send(reply, from);
                 // What waited for this.
                 while let TunnResult::WriteToNetwork(packet) =
                     session.tunn.decapsulate(None, &[], &mut self.made)
@@ -222,7 +263,19 @@ impl Work<'_> {
             return None;
         }
         // Full queues lose packets here as well.
-        let _ = rustix::io::write(&*self.ends.interface, inner);
+        let _ = rustix::io::write(&self.ends.interface, inner);
         Some(true)
+    }
+}
+
+/// Whether only the peer can have sent the packet. Cookies, received or demanded, prove nothing.
+fn is_authentic(packet: &Packet<'_>, result: &TunnResult<'_>) -> bool {
+    let is_cookie = |packet: &Packet<'_>| matches!(packet, Packet::PacketCookieReply(_));
+    match result {
+        TunnResult::Err(_) => false,
+        TunnResult::WriteToNetwork(reply) => {
+            Tunn::parse_incoming_packet(reply).is_ok_and(|reply| !is_cookie(&reply))
+        }
+        _ => !is_cookie(packet),
     }
 }

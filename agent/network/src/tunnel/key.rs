@@ -14,7 +14,7 @@ use boringtun::x25519;
 use crate::error::NetworkError;
 
 /// What a node is known by.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 pub struct PublicKey(pub [u8; 32]);
 
 /// What makes a node that node. Never shown.

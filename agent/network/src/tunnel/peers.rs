@@ -37,6 +37,9 @@ pub(super) struct Peers {
 pub(super) struct Session {
     pub(super) tunn: Tunn,
     pub(super) endpoint: SocketAddr,
+    pub(super) keepalive: bool,
+    /// Seconds since a keepalive was last due.
+    pub(super) ticks: u16,
 }
 
 impl Peers {
@@ -74,21 +77,38 @@ impl Peers {
     }
 
     fn number(&mut self, peer: &Peer) -> u32 {
-        let endpoint = peer.endpoint;
         if let Some(number) = self.by_key.get(&peer.key) {
             if let Some(session) = self.sessions.get_mut(number) {
-                session.endpoint = endpoint;
+                session.keepalive = peer.keepalive;
             }
             return *number;
         }
         // The wire has 24 bits for it: room for as many nodes as ever join while one agent runs.
         let number = self.next;
         self.next += 1;
-        let limiter = Some(Arc::clone(&self.limiter));
-        let tunn = Tunn::new(self.key.0.clone(), peer.key.0.into(), None, None, number, limiter);
-        self.sessions.insert(number, Session { tunn, endpoint });
+        let tunn = self.protocol(peer.key, number);
+        self.sessions
+            .insert(number, Session { tunn, endpoint: peer.endpoint, keepalive: peer.keepalive, ticks: 0 });
         self.by_key.insert(peer.key, number);
         number
+    }
+
+    fn protocol(&self, peer: PublicKey, number: u32) -> Tunn {
+        Tunn::new(self.key.0.clone(), peer.0.into(), None, None, number, Some(Arc::clone(&self.limiter)))
+    }
+
+    /// Forgets the session with a peer, and where it was; returns its number.
+    pub(super) fn reset(&mut self, peer: PublicKey, endpoint: SocketAddr) -> Option<u32> {
+        let number = *self.by_key.get(&peer)?;
+        let tunn = self.protocol(peer, number);
+        let session = self.session(number)?;
+        session.tunn = tunn;
+        session.endpoint = endpoint;
+        Some(number)
+    }
+
+    pub(super) fn endpoint(&self, peer: &PublicKey) -> Option<SocketAddr> {
+        Some(self.sessions.get(self.by_key.get(peer)?)?.endpoint)
     }
 
     /// Who has the address; the longest prefix decides.
@@ -128,6 +148,7 @@ mod tests {
     fn the_longest_prefix_decides_and_sessions_outlive_changes() {
         let mut peers = Peers::new(PrivateKey([7; 32].into()));
         let peer = |key, allowed: &[&str]| Peer {
+            keepalive: false,
             key: PublicKey([key; 32]),
             endpoint: "192.0.2.1:51820".parse().unwrap(),
             allowed: allowed.iter().map(|range| range.parse().unwrap()).collect(),

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use agent_network::overlay::{DATA_PORT, Overlay, OverlayChange, OverlayPlug, OverlaySet};
+use agent_network::overlay::{DATA_PORT, Overlay, OverlayChange, OverlayPlug, OverlaySet, Underlay};
 use agent_network::tunnel::PrivateKey;
 use nix::sched::{CloneFlags, unshare};
 use rtnetlink::{
@@ -134,9 +134,12 @@ fn addresses(task: u16) -> [IpAddr; 2] {
 /// What the host with this number is to know when each of `count` has the task with its own number.
 fn wanted(own: u16, count: u16) -> OverlaySet {
     OverlaySet {
-        own,
-        port: DATA_PORT,
-        nodes: (1..=count).map(|number| (number, data_address(number))).collect(),
+        underlay: Underlay {
+            own,
+            port: DATA_PORT,
+            nodes: (1..=count).map(|number| (number, data_address(number).into())).collect(),
+            ..Underlay::default()
+        },
         networks: BTreeMap::from([("n".into(), SUBNETS.iter().map(|text| text.parse().unwrap()).collect())]),
         tasks: (1..=count).flat_map(|task| addresses(task).map(|address| (address, task))).collect(),
         ..OverlaySet::default()
@@ -342,7 +345,7 @@ fn what_an_encrypted_network_carries_is_seen_by_nobody_on_the_way() {
             let mut set = wanted(host.number, 2);
             set.encrypted = ["n".to_owned()].into();
             set.own_key = Some(keys[usize::from(host.number) - 1].clone());
-            set.keys = (1..).zip(&keys).map(|(number, key)| (number, key.public())).collect();
+            set.underlay.nodes.values_mut().zip(&keys).for_each(|(node, key)| node.key = Some(key.public()));
             host.run(async |overlay| overlay.set(set).await.unwrap());
         }
         let containers = [1, 2].map(|task| hosts[usize::from(task) - 1].container(task));
@@ -356,6 +359,6 @@ fn what_an_encrypted_network_carries_is_seen_by_nobody_on_the_way() {
         assert!(!frames.iter().any(|frame| frame.windows(32).any(|part| part == [b'x'; 32])));
         // Without the agent the way is still the same, and leads nowhere.
         hosts[0].overlay = Overlay::default();
-        assert!(hosts[0].ip("route get 10.9.1.2").contains("dev rswg0"));
+        assert!(hosts[0].ip("route get 10.9.1.2").contains("dev rswg"));
     });
 }

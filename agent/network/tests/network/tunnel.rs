@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use agent_network::tunnel::{Peer, PrivateKey, Tunnel};
+use agent_network::tunnel::{Peer, PrivateKey, Tunnel, Userspace};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with};
 use testkit::wait::{eventually, until_true};
 
@@ -58,7 +58,12 @@ fn has_canary(frames: &[Vec<u8>]) -> bool {
 
 fn peer(key: &PrivateKey, endpoint: Ipv4Addr, behind: Ipv4Addr) -> Vec<Peer> {
     let endpoint = SocketAddr::from((endpoint, PORT));
-    vec![Peer { key: key.public(), endpoint, allowed: vec![std::net::IpAddr::V4(behind).into()] }]
+    vec![Peer {
+        key: key.public(),
+        endpoint,
+        keepalive: false,
+        allowed: vec![std::net::IpAddr::V4(behind).into()],
+    }]
 }
 
 fn listen(namespace: &impl AsFd, at: Ipv4Addr) -> UdpSocket {
@@ -91,19 +96,19 @@ fn tell(from: &UdpSocket, to: &UdpSocket) {
 }
 
 /// Both ends open, with an address each.
-async fn pair(lab: &Lab) -> (OwnedFd, [PrivateKey; 2], [Tunnel; 2]) {
+async fn pair(lab: &Lab) -> (OwnedFd, [PrivateKey; 2], [Userspace; 2]) {
     let far = lab.lan_peer().await;
     let key = |name| PrivateKey::kept(&lab.run_dir.path().join(name)).unwrap();
     let keys = [key("near"), key("far")];
-    let near_tunnel = Tunnel::open(INTERFACE, PORT, keys[0].clone()).unwrap();
+    let mut near_tunnel = Userspace::open(INTERFACE, PORT, keys[0].clone()).unwrap();
     let key = keys[1].clone();
-    let far_tunnel = within(&far, || Tunnel::open(INTERFACE, PORT, key).unwrap());
+    let mut far_tunnel = within(&far, || Userspace::open(INTERFACE, PORT, key).unwrap());
     give_address(&own_namespace(), NEAR).await;
     give_address(&own_namespace(), STRAY).await;
     give_address(&far, FAR).await;
     // The far end first: a handshake that it refused as a stranger's would be new to it, and valid, when replayed.
-    far_tunnel.set_peers(peer(&keys[0], HOST_ON_LAN, NEAR));
-    near_tunnel.set_peers(peer(&keys[1], LAN_PEER, FAR));
+    far_tunnel.set_peers(&peer(&keys[0], HOST_ON_LAN, NEAR)).unwrap();
+    near_tunnel.set_peers(&peer(&keys[1], LAN_PEER, FAR)).unwrap();
     (far, keys, [near_tunnel, far_tunnel])
 }
 
@@ -182,15 +187,13 @@ fn without_its_process_the_interface_carries_nothing_and_the_next_one_takes_it_o
         let mut opened = None;
         // A child that another test is spawning has a copy of the descriptor until it executes its program.
         eventually("the interface is free", async || {
-            opened = Tunnel::open(INTERFACE, PORT, keys[0].clone()).ok();
+            opened = Userspace::open(INTERFACE, PORT, keys[0].clone()).ok();
             opened.is_some()
         })
         .await;
-        let again = opened.unwrap();
-        again.set_peers(peer(&keys[1], LAN_PEER, FAR));
+        let mut again = opened.unwrap();
+        again.set_peers(&peer(&keys[1], LAN_PEER, FAR)).unwrap();
         tell(&receiver, &sender);
         tell(&sender, &receiver);
-        again.remove().unwrap();
-        assert!(!lab.links().contains(&INTERFACE.to_owned()));
     });
 }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use proto::v1::{FabricName, FabricService, FabricTask};
 
-use super::{Balance, Names, addresses};
+use super::{Balance, Distance, Names, addresses, nearest};
 use crate::task::HOSTNAME_DIGITS;
 
 #[derive(Default)]
@@ -20,7 +20,11 @@ pub(super) struct Served {
 }
 
 impl Served {
-    pub(super) fn of(service: Option<&FabricService>, tasks: &[&FabricTask]) -> Self {
+    pub(super) fn of(
+        service: Option<&FabricService>,
+        tasks: &[&FabricTask],
+        distance: impl Fn(&FabricTask) -> Distance,
+    ) -> Self {
         // Its tasks have their ports for as long as they live, even if the service is gone.
         let mut served =
             Self { has_ports: tasks.iter().any(|task| !task.ports.is_empty()), ..Self::default() };
@@ -34,9 +38,12 @@ impl Served {
             let targets: Vec<IpAddr> = serving.iter().flat_map(|task| on(task, name)).collect();
             let own: Vec<IpAddr> = name.addresses.iter().filter_map(|address| address.parse().ok()).collect();
             for address in &own {
+                let ranked = serving
+                    .iter()
+                    .flat_map(|task| on(task, name).into_iter().map(|target| (distance(task), target)));
                 served.balance.insert(
                     *address,
-                    targets.iter().copied().filter(|target| target.is_ipv4() == address.is_ipv4()).collect(),
+                    nearest(ranked.filter(|(_, target)| target.is_ipv4() == address.is_ipv4())),
                 );
             }
             let leads_to = if own.is_empty() { &targets } else { &own };

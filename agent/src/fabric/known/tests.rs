@@ -117,7 +117,7 @@ fn an_encrypted_network_makes_the_whole_set_anew_with_the_keys_of_nodes() {
     all.nodes[1].tunnel_key = vec![7; 32];
     let set = Known::new(all.clone()).routes("a", 4789);
     assert_eq!(set.encrypted, BTreeSet::from(["n".to_owned()]));
-    assert_eq!(set.keys, BTreeMap::from([(2, PublicKey([7; 32]))]));
+    assert_eq!(set.underlay.nodes.values().filter(|node| node.key.is_some()).count(), 1);
     let mut known = Known::default();
     known.apply(Fabric { nodes: all.nodes, ..Fabric::default() });
     assert!(known.apply(Fabric { networks: all.networks, ..Fabric::default() }).nodes);

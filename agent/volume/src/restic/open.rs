@@ -107,7 +107,12 @@ impl Repository {
         }
         match self.find().await? {
             true => {}
-            false if create => self.probe("init").await?.map_err(|said| self.failure(&said))?,
+            false if create => {
+                if is_folder {
+                    super::create_private(Path::new(&location))?;
+                }
+                self.probe("init").await?.map_err(|said| self.failure(&said))?;
+            }
             false if is_folder => {
                 return Err(Error::Refused(format!(
                     "this node has no folder {location}; backups to a folder stay on the node that made them"

@@ -10,6 +10,7 @@ use crate::{
     spec::SpecError,
     state::State,
     time::Timestamp,
+    underlay,
 };
 
 pub(super) fn bootstrap(
@@ -36,6 +37,7 @@ pub(super) fn bootstrap(
         lock_changes: 0,
         strict_defaults: false,
         swarm: Swarm::default(),
+        underlay: underlay::Settings::default(),
     }));
     Ok(vec![Event::ClusterMade(id)])
 }
@@ -70,6 +72,11 @@ pub(super) fn check_absence(hours: u32) -> Result<(), Refusal> {
 
 pub(super) fn set_strict_defaults(state: &mut State, strict: bool) -> Result<Vec<Event>, Refusal> {
     change(state, |cluster| cluster.strict_defaults = strict)
+}
+
+pub(super) fn change_underlay(state: &mut State, wanted: &underlay::Change) -> Result<Vec<Event>, Refusal> {
+    let settings = wanted.applied_to(state).map_err(Refusal::Invalid)?;
+    change(state, |cluster| cluster.underlay = settings)
 }
 
 pub(super) fn set_floating_addresses(

@@ -92,12 +92,42 @@ pub(super) fn register(
     state.begin();
     let mut events = vec![Event::NodeRegistered(id)];
     node.description = description.clone();
+    if node.status == NodeStatus::Unknown {
+        events.extend(succeed_former_self(state, &mut node));
+    }
     if !node.is_ready() {
         events.push(set_status(state, node, NodeStatus::Ready, String::new(), at));
     } else {
         state.put_node(node);
     }
     Ok(events)
+}
+
+/// A host that has left and joins again gets the labels that it had, and its name unless it has asked for another.
+fn succeed_former_self(state: &mut State, node: &mut Node) -> Option<Event> {
+    let host = Some(&node.description.host_id).filter(|host| !host.is_empty())?;
+    let mut former = Node::clone(state.nodes().find(|other| other.description.host_id == *host)?);
+    node.labels = former.labels.clone().into_iter().chain(std::mem::take(&mut node.labels)).collect();
+    if let Some(wished) = without_number(&node.name)
+        && state.node_by_name(wished).is_some()
+        && (former.name == wished || without_number(&former.name) == Some(wished))
+    {
+        let retired = unique_name(state, &format!("{}-old", former.name));
+        node.name = std::mem::replace(&mut former.name, retired);
+    }
+    // Packets for it would reach the new node.
+    former.description.data_address.clear();
+    former.description.tunnel_key.clear();
+    former.description.host_id.clear();
+    let id = former.id;
+    state.put_node(former);
+    touch_services(state, &id);
+    Some(Event::NodeUpdated(id))
+}
+
+/// A name without what [`unique_name`] may have added.
+fn without_number(name: &str) -> Option<&str> {
+    name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok()).map(|(wished, _)| wished)
 }
 
 pub(super) fn update(

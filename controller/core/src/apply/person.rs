@@ -140,6 +140,7 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::Routing(_) => plain("change", "settings of routes".to_owned()),
         Command::SetFloatingAddresses { .. } => plain("change", "floating addresses".to_owned()),
         Command::SetAbsence { .. } => plain("change", "how long nodes may be away".to_owned()),
+        Command::ChangeUnderlay(_) => plain("change", "encryption between nodes".to_owned()),
         Command::SetStrictDefaults { .. } => plain("change", "security defaults of stacks".to_owned()),
         Command::ForgetVolume { name, .. } => plain("forget", crate::volume::title(name)),
         Command::ChangeVolume { change, .. } => {

@@ -116,10 +116,14 @@ impl Group<'_> {
     /// Why its tasks could not run on a node if their data were there. With `needs_room`, also for what others have taken.
     #[must_use]
     pub fn refusal(&self, state: &State, node: &Node, needs_room: bool) -> Option<String> {
-        let has_size =
-            |name: &String| state.known_volume(name).is_some_and(|volume| volume.options.size.is_some());
-        if node.description.lacks_btrfs && self.names.iter().any(has_size) {
-            return Some(format!("node {} {}", node.name, schedule::Reason::NoBtrfs));
+        let lacking = |name: &String| {
+            schedule::Ability::lacking(
+                node,
+                &state.known_volume(name).filter(|volume| volume.holder != Some(node.id))?.options,
+            )
+        };
+        if let Some(ability) = self.names.iter().find_map(lacking) {
+            return Some(format!("node {} {}", node.name, schedule::Reason::Lacks(ability)));
         }
         let of_scheduler = || schedule::refusal_of_group(state, self, node, needs_room);
         super::version_obstacle(node).or_else(|| Some(format!("node {} {}", node.name, of_scheduler()?)))

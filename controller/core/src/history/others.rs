@@ -83,6 +83,7 @@ fn setting(command: &Command) -> Option<&'static str> {
         Command::UpdateSwarm { .. } => "Swarm settings or join tokens",
         Command::SetLostAfter { .. } | Command::SetAbsence { .. } => "timeouts for nodes",
         Command::SetFloatingAddresses { .. } => "floating addresses",
+        Command::ChangeUnderlay(_) => "encryption between nodes",
         Command::SetStrictDefaults { .. } => "security defaults",
         Command::Routing(RoutingChange::Settings(_)) => "settings for routes",
         Command::LockKeys { .. } => "unlock key",

@@ -9,6 +9,7 @@ use crate::{
     ids::ClusterId,
     object::{Sealed, Swarm},
     time::Timestamp,
+    underlay,
 };
 
 /// How long a node may be away, unless the operators say otherwise.
@@ -58,6 +59,9 @@ pub struct Cluster {
     /// What `docker swarm` has set.
     #[serde(default, skip_serializing_if = "Swarm::is_unset")]
     pub swarm: Swarm,
+    /// How traffic between its nodes is encrypted.
+    #[serde(default, skip_serializing_if = "underlay::Settings::is_default")]
+    pub underlay: underlay::Settings,
 }
 
 impl Cluster {

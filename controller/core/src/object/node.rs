@@ -83,6 +83,21 @@ pub struct NodeDescription {
     /// It cannot hold volumes with a size.
     #[serde(skip_serializing_if = "is_zero")]
     pub lacks_btrfs: bool,
+    /// Volumes cannot be moved or copied to or from it.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub cannot_copy_volumes: bool,
+    /// It cannot make backups.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub cannot_back_up: bool,
+    /// Where controllers see it, if a NAT is in between.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub public_address: Option<core::net::IpAddr>,
+    /// Controllers cannot connect to it directly.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub is_outbound_only: bool,
+    /// The hash of a secret that its host keeps when it leaves the cluster.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub host_id: String,
 }
 
 impl NodeDescription {

@@ -28,8 +28,8 @@ pub enum Reason {
     Drained,
     /// There is no room on its disk.
     DiskFull,
-    /// It cannot hold a volume with a size.
-    NoBtrfs,
+    /// It cannot do what a volume needs.
+    Lacks(super::Ability),
     /// It has as many tasks as its agent allows.
     TaskLimit(u32),
     /// The task would be on the node's default bridge, which may have no port left.
@@ -77,7 +77,7 @@ impl fmt::Display for Reason {
             Self::Down { message } => write!(f, "is down: {message}"),
             Self::Paused => f.write_str("is paused"),
             Self::Drained => f.write_str("is drained"),
-            Self::NoBtrfs => f.write_str("lacks btrfs, which a volume with a size needs"),
+            Self::Lacks(ability) => write!(f, "lacks {}", ability.text()),
             Self::DiskFull => f.write_str("has a full disk"),
             Self::TaskLimit(limit) => write!(f, "has reached its limit of {limit} tasks (agent --max-tasks)"),
             Self::BridgeFull => {
@@ -112,7 +112,7 @@ impl Reason {
             Self::Down { .. } => ("is down".to_owned(), "are down".to_owned()),
             Self::Paused => ("is paused".to_owned(), "are paused".to_owned()),
             Self::Drained => ("is drained".to_owned(), "are drained".to_owned()),
-            Self::NoBtrfs => (self.to_string(), "lack btrfs, which a volume with a size needs".to_owned()),
+            Self::Lacks(ability) => (self.to_string(), format!("lack {}", ability.text())),
             Self::DiskFull => ("has a full disk".to_owned(), "have a full disk".to_owned()),
             Self::TaskLimit(limit) => {
                 (self.to_string(), format!("have reached their limit of {limit} tasks (agent --max-tasks)"))
@@ -188,11 +188,19 @@ pub(crate) fn unavailability(node: &Node) -> Option<Reason> {
 pub(super) fn mismatch(node: &Node, need: &Need) -> Option<Reason> {
     let excluding = need.constraints.iter().find(|constraint| !constraint.allows(node));
     let lacking = || need.volumes.iter().find(|volume| !volume.allows(&node.id));
-    excluding
-        .cloned()
-        .map(Reason::Constraint)
-        .or_else(|| Some(Reason::Data(lacking()?.title())))
-        .or((need.btrfs && node.description.lacks_btrfs).then_some(Reason::NoBtrfs))
+    excluding.cloned().map(Reason::Constraint).or_else(|| Some(Reason::Data(lacking()?.title()))).or_else(
+        || {
+            // A task whose data is here already runs, if only without its backups or copies.
+            let matters =
+                |ability: &super::Ability| *ability == super::Ability::Btrfs || need.volumes.is_empty();
+            need.abilities
+                .iter()
+                .copied()
+                .filter(matters)
+                .find(|ability| ability.is_missing_on(node))
+                .map(Reason::Lacks)
+        },
+    )
 }
 
 fn processor(row: &Row<'_>, need: &Need) -> Option<Reason> {

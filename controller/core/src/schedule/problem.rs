@@ -199,8 +199,8 @@ pub(super) struct Need {
     pub(super) strategy: Strategy,
     /// What the node must have of its stack's data.
     pub(super) volumes: Vec<Arc<Volume>>,
-    /// One of its volumes has a size.
-    pub(super) btrfs: bool,
+    /// What its volumes need of a node.
+    pub(super) abilities: Vec<super::Ability>,
     /// The node of the services that it is colocated with.
     pub(super) beside: Option<NodeId>,
 }
@@ -220,11 +220,7 @@ impl Need {
             strategy: placement.strategy,
             beside: None,
             volumes: Vec::new(),
-            btrfs: spec
-                .options
-                .mounts
-                .iter()
-                .any(|mount| mount.is_of_cluster() && mount.volume.options.contains_key("size")),
+            abilities: super::Ability::of_task(spec),
         }
     }
 

@@ -105,7 +105,7 @@ fn emptiest<'a>(state: &'a State, options: &Options) -> Result<&'a Node, ApiErro
     let nodes = state.nodes().filter(|node| node.takes_tasks()).map(AsRef::as_ref);
     let rank = |node: &&Node| {
         let is_unfit = node.description.agent_generation < GENERATION
-            || options.size.is_some() && node.description.lacks_btrfs;
+            || controller_core::schedule::Ability::lacking(node, options).is_some();
         (is_unfit, held(node), state.usage(&node.id).tasks)
     };
     nodes.min_by_key(rank).ok_or_else(|| ApiError::Precondition("no node is ready and active".to_owned()))

@@ -2,6 +2,7 @@
 //! controller.
 
 use std::path::Path;
+use std::process::ExitCode;
 
 use proto::v1::local_cluster_client::LocalClusterClient;
 use proto::v1::{
@@ -48,6 +49,9 @@ pub struct Init {
     /// manager
     #[arg(long)]
     force_new_cluster: bool,
+    /// Private network within which traffic between nodes is not encrypted, which is faster; may be repeated
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', conflicts_with = "force_new_cluster")]
+    trusted_network: Vec<String>,
 }
 
 /// The options of `join`.
@@ -78,6 +82,7 @@ pub(super) async fn init(global: &Global, args: Init) -> Result<(), CommandError
     let request = InitClusterRequest {
         node: Some(args.addresses.into()),
         force_new_cluster: args.force_new_cluster,
+        trusted_networks: args.trusted_network,
         ..InitClusterRequest::default()
     };
     let made = agent(global).await?.init_cluster(request).await?.into_inner();
@@ -117,7 +122,7 @@ fn remember(global: &Global, made: &InitClusterResponse) -> Result<(), CommandEr
     config.save(&path)
 }
 
-pub(super) async fn join(global: &Global, args: Join) -> Result<(), CommandError> {
+pub(super) async fn join(global: &Global, args: Join) -> Result<ExitCode, CommandError> {
     let node = Some(args.addresses.into());
     let request = JoinClusterRequest { node, controllers: args.controllers, token: args.token };
     let joined = agent(global).await?.join_cluster(request).await?.into_inner();
@@ -126,7 +131,7 @@ pub(super) async fn join(global: &Global, args: Join) -> Result<(), CommandError
         "this host joined the cluster as a {}",
         if joined.is_manager { "manager" } else { "worker" }
     ));
-    Ok(())
+    Ok(cmd::status::report_join(&joined.findings))
 }
 
 pub(super) async fn leave(global: &Global, force: bool) -> Result<(), CommandError> {

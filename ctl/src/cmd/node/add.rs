@@ -102,7 +102,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         }
     };
     output::line(&name);
-    Ok(ExitCode::SUCCESS)
+    Ok(crate::cmd::status::report_join(&super::inspect::health(global, &name, true).await.findings))
 }
 
 async fn check(

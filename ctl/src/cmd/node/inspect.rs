@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use proto::v1::{GenericResource, ListNodesRequest, ListTasksRequest, Node};
+use proto::v1::{
+    GenericResource, GetNodeHealthRequest, GetNodeHealthResponse, ListNodesRequest, ListTasksRequest, Node,
+    NodePath,
+};
 use serde::Serialize;
 
 use crate::cmd::container::options::refused::{OfInspect, Refused};
@@ -13,7 +16,7 @@ use crate::output;
 use crate::output::rows::{NodeRow, TaskRow};
 use crate::output::shape::{self, Shape};
 
-/// Show details of nodes and their tasks as JSON
+/// Show details of nodes, their tasks and their network paths as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Node names or IDs
@@ -61,6 +64,43 @@ struct Inspection {
     slot: u32,
     joined_at: String,
     running: Vec<TaskRow>,
+    /// Where the controllers see it, if a NAT is in between.
+    public_address: String,
+    paths: Vec<PathRow>,
+    problems: Vec<String>,
+}
+
+/// From this node to another.
+#[derive(Debug, Serialize)]
+struct PathRow {
+    node: String,
+    state: &'static str,
+    encrypted: bool,
+    relay: Option<String>,
+    mtu: u32,
+    round_trip_ms: f64,
+}
+
+impl From<NodePath> for PathRow {
+    fn from(path: NodePath) -> Self {
+        Self {
+            state: path.state_text(),
+            node: path.node,
+            encrypted: path.is_encrypted,
+            relay: Some(path.relay).filter(|relay| !relay.is_empty()),
+            mtu: path.mtu,
+            round_trip_ms: f64::from(path.round_trip_us) / 1000.0,
+        }
+    }
+}
+
+/// What a node has reported; nothing if the controllers are too old to know.
+pub(super) async fn health(global: &Global, node: &str, wait: bool) -> GetNodeHealthResponse {
+    let Ok(mut client) = ctl_client::Target::from(global).status().await else {
+        return GetNodeHealthResponse::default();
+    };
+    let answer = client.get_node_health(GetNodeHealthRequest { node: node.to_owned(), wait }).await;
+    answer.map(tonic::Response::into_inner).unwrap_or_default()
 }
 
 /// Prints them.
@@ -77,7 +117,12 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         let request = ListTasksRequest { node: name.clone(), ..ListTasksRequest::default() };
         let tasks = control.list_tasks(request).await?.into_inner().tasks;
         let node = super::find(&nodes, name).cloned().unwrap_or_default();
+        let GetNodeHealthResponse { health, public_address, .. } = health(global, &node.id, false).await;
+        let health = health.unwrap_or_default();
         found.push(Inspection {
+            public_address,
+            paths: health.paths.into_iter().map(PathRow::from).collect(),
+            problems: health.problems.into_iter().map(|problem| problem.summary).collect(),
             node: NodeRow::from(&node),
             generic_resources: node.generic_resources.iter().map(|one| GenericRow::of(&node, one)).collect(),
             labels: node.labels.into_iter().collect(),

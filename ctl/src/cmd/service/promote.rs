@@ -48,7 +48,9 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let waited = converge::wait(&mut crate::cmd::control(global).await?, name, &change, &args.waiting).await;
     if waited.map_err(|error| rollback::what_runs(error, name))? {
         match rollout {
-            Some(rollout) => stack::finish(rollout, global.output, args.waiting.quiet).await?,
+            Some(rollout) => {
+                stack::finish(&global.into(), rollout, global.output, args.waiting.quiet).await?
+            }
             None => output::line(&format!("{name} runs revision {}", service.spec_version)),
         }
     }

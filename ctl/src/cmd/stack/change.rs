@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 
+use ctl_client::Target;
 use ctl_client::deploy::{Plan, Rollout};
 use ctl_client::service::awaits_promotion;
 use ctl_client::{Client, Progress};
@@ -48,17 +49,29 @@ pub(super) async fn carry_out(
         output::note(&format!("revision {revision} is being rolled out; follow it:  ctl stack ps {stack}"));
         return Ok(());
     }
-    finish(rollout, format, quiet).await
+    finish(&client.target, rollout, format, quiet).await
+}
+
+/// Why its addresses may not answer; `None` if it has none, or the controllers are too old to know.
+async fn explain_addresses(target: &Target, stack: &proto::v1::Stack) -> Option<Vec<String>> {
+    ctl_client::view::stack::addresses(stack).first()?;
+    let services =
+        stack.services.iter().filter_map(|service| Some(service.spec.as_ref()?.name.clone())).collect();
+    let answer =
+        target.status().await.ok()?.explain_addresses(proto::v1::ExplainAddressesRequest { services }).await;
+    Some(answer.ok()?.into_inner().warnings)
 }
 
 /// Waits for a deploy, and shows the stack and the canaries at which it has stopped.
 pub(in crate::cmd) async fn finish(
+    target: &Target,
     rollout: Rollout,
     format: Format,
     quiet: bool,
 ) -> Result<(), CommandError> {
     let stack = wait(&rollout.stack.clone(), quiet, async |report| rollout.deployed(report).await).await?;
     show::print_stack(format, &stack);
+    output::warnings(&explain_addresses(target, &stack).await.unwrap_or_default());
     let canaries = stack.services.iter().filter(|service| awaits_promotion(service));
     for name in canaries.filter_map(|service| Some(&service.spec.as_ref()?.name)) {
         crate::cmd::service::note_canary(name);

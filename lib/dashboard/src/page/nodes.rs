@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
+use proto::v1::cluster_status_client::ClusterStatusClient;
 use proto::v1::controllers_client::ControllersClient;
 use proto::v1::node::{Availability, Status};
 use proto::v1::{self, Node, UsageKind};
@@ -137,6 +138,33 @@ async fn controllers(view: &View) -> Result<Markup> {
     }))
 }
 
+/// The paths to other nodes, if it has probed any.
+async fn paths(view: &View, node: &str) -> Markup {
+    let request = v1::GetNodeHealthRequest { node: node.to_owned(), wait: false };
+    let answer = ClusterStatusClient::new(view.cluster.clone()).get_node_health(request).await;
+    let paths = answer.ok().and_then(|answer| answer.into_inner().health).unwrap_or_default().paths;
+    let headings =
+        html! { th { "To" } th { "State" } th { "Route" } th.wide { "MTU" } th.wide { "Round trip" } };
+    let table = list::table(&headings, &paths, |path| {
+        let tone = match path.state() {
+            v1::node_path::State::Up => Tone::Good,
+            v1::node_path::State::Unknown => Tone::Idle,
+            _ => Tone::Bad,
+        };
+        html! {
+            td { (ui::link("nodes", &path.node)) }
+            td { (tone.badge(path.state_text())) }
+            td {
+                (if path.is_encrypted { "encrypted" } else { "plain" })
+                @if !path.relay.is_empty() { ", through " (ui::link("nodes", &path.relay)) }
+            }
+            td.wide { (path.mtu) }
+            td.wide { (format!("{:.1} ms", f64::from(path.round_trip_us) / 1000.0)) }
+        }
+    });
+    html! { @if !paths.is_empty() { (ui::panel("Network paths", "", Ok(table))) } }
+}
+
 pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     let node = view.node(name).await?;
     let name = &node.name;
@@ -174,6 +202,10 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
         @if node.availability() != Availability::Drain { (action::DRAIN.button(view, name)) }
     };
     let columns = html! { .columns { (ui::panel("Host", "", Ok(host))) (events) } };
-    Ok(Page::new(name, controls, vec![finding::of(view, "node", name), summary, graphs, tasks, columns])
-        .with_state(state(&node)))
+    Ok(Page::new(
+        name,
+        controls,
+        vec![finding::of(view, "node", name), summary, graphs, tasks, paths(view, name).await, columns],
+    )
+    .with_state(state(&node)))
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_base::problems;
 use cloudlog::{Error, Sink, Target};
 
 use super::line::{Address, Line};
@@ -66,13 +67,16 @@ impl Delivery {
             }
             Plan::Hosted(target) => self.post_all(target, source, entries).await,
         }
-        self.pause = None;
+        if self.pause.take().is_some() {
+            problems::clear(&format!("logs {}", source.id));
+        }
     }
 
     async fn back_off(&mut self, source: &Source, error: &str) {
-        if self.pause.is_none() {
-            tracing::warn!(container = source.id, error, "cannot deliver log lines; retrying");
-        }
+        problems::incident(
+            &format!("logs {}", source.id),
+            format!("cannot deliver the logs of container {:.12}; retrying: {error}", source.id),
+        );
         let pause = self.pause.unwrap_or(PAUSES.0);
         self.pause = Some((pause * 2).min(PAUSES.1));
         tokio::time::sleep(pause).await;

@@ -1,0 +1,177 @@
+//! What may enter the cluster's networks from the network between the hosts. Rules for `4` are there for `6` too:
+//!
+//! ```text
+//! chain spoofed   { ip daddr 247.112.0.0/14 iifname != "rswg*" iifname != "lo" drop }        and for saddr
+//! chain nodes     { WIREGUARD fib daddr type local dnat to : meta l4proto . th dport map @tunnel-port
+//!                   iifname "rsvx*" ip daddr 169.254.0.0/16 dnat to meta l4proto . th dport map @api }
+//! chain tasks-in  { udp dport @data-port jump vxlan }
+//! chain vxlan     { TUNNELLED iifname "rswg*" ip saddr 247.112.0.0/14 accept
+//!                   TUNNELLED drop
+//!                   PLAIN ip saddr != @plain4 drop
+//!                   PLAIN ip saddr @trusted4 fib saddr . iif oif missing drop }
+//! ```
+//!
+//! PLAIN and TUNNELLED are our two VXLAN identifiers: other programs may use the same port with theirs.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+use ipnet::Ipv4Net;
+
+use super::{
+    Filter,
+    base::of,
+    entry::{self, Key, Value, octets},
+    expression::{
+        Address::{Destination, Source},
+        Expressions, Family,
+        Interface::In,
+        Is::{Equal, NotEqual},
+        Route::Local,
+    },
+    set::Set,
+    state::State,
+};
+use crate::{
+    error::NetworkError,
+    overlay::{
+        Encryption, INNER, OverlaySet, PLAIN, PLAIN_VNI, Route, TUNNELLED, TUNNELLED_VNI, own_addresses,
+    },
+    port::Protocol,
+};
+
+/// The interfaces of VXLAN.
+pub(super) const VXLAN: &str = "rsvx*";
+/// Those of WireGuard.
+pub(super) const WIREGUARD: &str = "rswg*";
+/// The chain for packets to the data port.
+pub(super) const CHAIN: &str = "vxlan";
+/// The nodes' own addresses on the overlay.
+pub(super) const NODES: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 0, 0), 16);
+const SETS: [Set; 9] = [
+    Set::DataPort,
+    Set::TunnelPort,
+    Set::Plain4,
+    Set::Plain6,
+    Set::Trusted4,
+    Set::Trusted6,
+    Set::Own4,
+    Set::Own6,
+    Set::Api,
+];
+
+/// What the packet filter has to know of the network between the hosts. The default is for a host outside any cluster.
+#[derive(Debug, Clone, Default)]
+pub struct UnderlayRules(State);
+
+/// The ports on which this node hears from others.
+#[derive(Debug, Clone, Default)]
+pub(super) struct NodePorts {
+    pub(super) data: Vec<u16>,
+    pub(super) tunnel: Vec<u16>,
+    pub(super) control: Vec<u16>,
+}
+
+impl UnderlayRules {
+    /// For a node whose agent listens on `api`.
+    pub fn new(wanted: &OverlaySet, api: SocketAddr) -> Self {
+        let underlay = &wanted.underlay;
+        let mut state = State::default();
+        if underlay.nodes.is_empty() {
+            return Self(state);
+        }
+        let mut add = |set: Set, key: Vec<u8>, value: Option<Vec<u8>>| {
+            state.entries.insert(Key::new(set, key), value.map_or(Value::Nothing, Value::Data));
+        };
+        add(Set::DataPort, underlay.port.to_be_bytes().into(), None);
+        if wanted.needs_wireguard() {
+            add(
+                Set::TunnelPort,
+                entry::port(None, Protocol::Udp, underlay.port),
+                Some(underlay.tunnel_port().to_be_bytes().into()),
+            );
+        }
+        if let IpAddr::V4(address) = api.ip()
+            && !address.is_unspecified()
+            && !address.is_loopback()
+        {
+            add(Set::Api, entry::port(None, Protocol::Tcp, api.port()), Some(octets(api.ip())));
+        }
+        for address in own_addresses(underlay.own) {
+            for interface in [PLAIN, TUNNELLED] {
+                add(
+                    of(Family::of(address), Set::Own4, Set::Own6),
+                    entry::interface(interface),
+                    Some(octets(address)),
+                );
+            }
+        }
+        for (_, node) in
+            underlay.peers().filter(|(number, node)| underlay.routes(*number, node).contains(&Route::Plain))
+        {
+            let is_trusted = underlay.encryption == Encryption::On && underlay.is_trusted(node);
+            for address in std::iter::once(node.address).chain(node.public_address.filter(|_| !is_trusted)) {
+                add(of(Family::of(address), Set::Plain4, Set::Plain6), octets(address), None);
+            }
+            if is_trusted {
+                add(of(Family::of(node.address), Set::Trusted4, Set::Trusted6), octets(node.address), None);
+            }
+        }
+        Self(state)
+    }
+}
+
+impl Filter {
+    pub(crate) fn set_underlay(&mut self, rules: UnderlayRules) -> Result<(), NetworkError> {
+        if !rules.0.entries.is_empty() {
+            self.ensure_overlay_chains()?;
+        }
+        let replaced = self.replace(self.state.keys(&SETS), rules.0);
+        replaced.map_err(|error| self.failed("close the data port to other hosts", error))
+    }
+
+    /// As the table has them, so they are also known before a restarted agent has read anything else.
+    pub(super) fn node_ports(&self) -> NodePorts {
+        let port = |key: Key| {
+            let bytes =
+                if let Some(Value::Data(bytes)) = self.state.entries.get(&key) { bytes } else { &key.first };
+            bytes.first_chunk().copied().map(u16::from_be_bytes)
+        };
+        let ports = |set: Set| self.state.keys(&[set]).into_iter().filter_map(port).collect();
+        NodePorts { data: ports(Set::DataPort), tunnel: ports(Set::TunnelPort), control: ports(Set::Control) }
+    }
+}
+
+pub(super) fn write(add: &mut impl FnMut(&'static str, Expressions)) {
+    let rule = Expressions::default;
+    for which in [Source, Destination] {
+        add(
+            "spoofed",
+            rule()
+                .address_within(which, INNER)
+                .interface(In, NotEqual, WIREGUARD)
+                .interface(In, NotEqual, "lo")
+                .drop(),
+        );
+    }
+    let to_node = rule().interface(In, Equal, VXLAN).address_within(Destination, NODES);
+    add("nodes", to_node.port(None).look_up(Set::Api).translate(Family::Ipv4, false));
+
+    add("tasks-in", rule().protocol(17).port_in(Set::DataPort).jump(CHAIN));
+    let vxlan = |id: u32| rule().transport_word(12, 0xffff_ff00, id << 8);
+    add(CHAIN, vxlan(TUNNELLED_VNI).interface(In, Equal, WIREGUARD).address_within(Source, INNER).accept());
+    add(CHAIN, vxlan(TUNNELLED_VNI).drop());
+    for family in Family::BOTH {
+        add(
+            CHAIN,
+            vxlan(PLAIN_VNI)
+                .address_in(Source, NotEqual, family, of(family, Set::Plain4, Set::Plain6))
+                .drop(),
+        );
+        let trusted =
+            vxlan(PLAIN_VNI).address_in(Source, Equal, family, of(family, Set::Trusted4, Set::Trusted6));
+        add(CHAIN, trusted.leads_back(Source, false).drop());
+        // A message of WireGuard begins with a type of 1 to 4, and one of VXLAN with the flag 8.
+        let wireguard = rule().protocol(17).transport_word(8, 0xf8ff_ffff, 0);
+        add("nodes", wireguard.destination(Equal, Local).redirect(family, Set::TunnelPort));
+    }
+}

@@ -1,0 +1,28 @@
+//! The other ways to a node's API than the address that it has registered. One table for the process: everything that dials
+//! a node needs it, and only the fabric writes it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use parking_lot::RwLock;
+
+static NODES: RwLock<BTreeMap<String, Ways>> = RwLock::new(BTreeMap::new());
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Ways {
+    /// In front of its NAT.
+    pub(crate) public: Option<SocketAddr>,
+    /// On whichever path its tasks are reached.
+    pub(crate) overlay: SocketAddr,
+    /// Controllers cannot connect to it directly.
+    pub(crate) is_outbound_only: bool,
+}
+
+/// Replaces all of them, by node ID.
+pub(crate) fn set(nodes: BTreeMap<String, Ways>) {
+    *NODES.write() = nodes;
+}
+
+pub(crate) fn get(node_id: &str) -> Option<Ways> {
+    NODES.read().get(node_id).copied()
+}

@@ -1,0 +1,74 @@
+//! The NodeLink service: how controllers reach nodes behind a NAT, and nodes that have lost them.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use proto::v1::{
+    AnnounceControllersRequest, AnnounceControllersResponse, RelayedBytes, node_link_server::NodeLink,
+};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::watch;
+use tokio_util::io::ReaderStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::directory;
+use crate::session::Link;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const BUFFER_BYTES: usize = 64 << 10;
+const MAX_CONTROLLERS: usize = 32;
+
+/// Serves the NodeLink service.
+#[derive(Debug)]
+pub(crate) struct LinkApi(pub(crate) watch::Sender<Link>);
+
+#[tonic::async_trait]
+impl NodeLink for LinkApi {
+    type RelayConnectionStream = BoxStream<'static, Result<RelayedBytes, Status>>;
+
+    async fn relay_connection(
+        &self,
+        request: Request<Streaming<RelayedBytes>>,
+    ) -> Result<Response<Self::RelayConnectionStream>, Status> {
+        let mut pieces = request.into_inner();
+        let node = pieces.message().await?.unwrap_or_default().node_id;
+        let ways = directory::get(&node).ok_or_else(|| Status::not_found(format!("no node {node:.64}")))?;
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, dial::tcp(&ways.overlay.to_string())).await;
+        let stream = connected
+            .unwrap_or_else(|late| Err(late.into()))
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        let (reader, mut writer) = stream.into_split();
+        tokio::spawn(async move {
+            while let Ok(Some(piece)) = pieces.message().await
+                && writer.write_all(&piece.data).await.is_ok()
+            {}
+        });
+        let replies = ReaderStream::with_capacity(reader, BUFFER_BYTES)
+            .map_ok(|data| RelayedBytes { data, ..RelayedBytes::default() });
+        Ok(Response::new(replies.map_err(Status::from).boxed()))
+    }
+
+    async fn announce_controllers(
+        &self,
+        request: Request<AnnounceControllersRequest>,
+    ) -> Result<Response<AnnounceControllersResponse>, Status> {
+        let announced = &request.get_ref().addresses;
+        // Behind a NAT the caller does not know that address of its own.
+        let seen = announced
+            .first()
+            .zip(request.remote_addr())
+            .map(|(caller, source)| dial::with_host(caller, source.ip().to_canonical()));
+        self.0.send_if_modified(|link| {
+            let mut is_news = false;
+            for address in seen.iter().chain(announced).take(MAX_CONTROLLERS) {
+                if !link.connected && !link.controllers.contains(address) {
+                    link.controllers.insert(0, address.clone());
+                    is_news = true;
+                }
+            }
+            link.controllers.truncate(MAX_CONTROLLERS);
+            is_news
+        });
+        Ok(Response::new(AnnounceControllersResponse {}))
+    }
+}

@@ -1,0 +1,75 @@
+//! Why the addresses that a deploy prints may not answer.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use controller_core::{Protocol, PublishedPort, Service, State};
+use proto::v1::{self, container_ports_client::ContainerPortsClient};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::context::Context;
+use crate::node_client::Destination;
+use crate::status;
+
+/// How long a program that has just started may take to listen.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(1);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(50);
+const MAX_FINDINGS: usize = 8;
+
+pub(super) async fn explain(context: &Context, names: &BTreeSet<String>) -> Vec<String> {
+    let state = context.store.state();
+    let services: Vec<&Service> =
+        names.iter().filter_map(|name| state.service_by_name(name)).map(AsRef::as_ref).collect();
+    let closed =
+        futures::future::join_all(services.iter().map(|service| closed_ports(context, &state, service)))
+            .await;
+    let is_cause = |finding: &v1::Finding| match finding.check.as_str() {
+        "network-path" => finding.severity() == v1::Severity::Critical,
+        "certificate" => {
+            services.iter().flat_map(|service| &service.spec.routes).any(|route| route.host == finding.object)
+        }
+        check => check == "node-setup",
+    };
+    let findings = status::findings(context).into_iter().filter(is_cause).take(MAX_FINDINGS);
+    closed.into_iter().flatten().flatten().chain(findings.map(|finding| finding.summary)).collect()
+}
+
+/// The published ports on which one of its tasks does not listen; `None` if there is none to ask.
+async fn closed_ports(context: &Context, state: &State, service: &Service) -> Option<Vec<String>> {
+    let mut ports: Vec<&PublishedPort> = service
+        .spec
+        .ports
+        .iter()
+        .filter(|port| port.protocol == Protocol::Tcp && port.count() == 1)
+        .collect();
+    let task =
+        state.tasks_of_service(&service.id).find(|task| !ports.is_empty() && task.takes_connections())?;
+    let mut agent =
+        ContainerPortsClient::new(context.nodes.channel(&Destination::of(state.node(&task.node?)?)).ok()?);
+    let began = Instant::now();
+    loop {
+        let call = agent.list_listeners(v1::ListListenersRequest { container: task.id.to_string() });
+        let addresses = timeout(CALL_TIMEOUT, call).await.ok()?.ok()?.into_inner().addresses;
+        let listeners: Vec<SocketAddr> =
+            addresses.iter().filter_map(|address| address.parse().ok()).collect();
+        ports.retain(|port| {
+            !listeners.iter().any(|socket| socket.port() == port.target && !socket.ip().is_loopback())
+        });
+        if ports.is_empty() || began.elapsed() > LISTEN_TIMEOUT {
+            let instead = match addresses.is_empty() {
+                true => String::new(),
+                false => format!(", only on {:.100}", addresses.join(", ")),
+            };
+            let warning = |port: &PublishedPort| {
+                format!(
+                    "port {} does not answer yet: {} does not listen on 0.0.0.0:{}{instead}",
+                    port.published, service.spec.name, port.target
+                )
+            };
+            return Some(ports.into_iter().map(warning).collect());
+        }
+        sleep(POLL).await;
+    }
+}

@@ -1,0 +1,117 @@
+//! What the leader knows about each node beyond the State: its last report, and whether its agent can be called. It lasts
+//! as long as the node's session.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use controller_core::underlay::{self, NodeHealth};
+use controller_core::{NodeId, State, health};
+use parking_lot::Mutex;
+use proto::v1::{self, node_path};
+use tokio::time::{Instant, sleep};
+
+use crate::clock::clock;
+use crate::context::Context;
+use crate::{convert, status};
+
+/// An agent gives a new path up after about 12 s.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(50);
+
+/// Of one session.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observation {
+    pub(crate) report: Option<v1::NodeHealth>,
+    /// `None` until it is known.
+    pub(crate) dialled: Option<Result<(), String>>,
+}
+
+impl Observation {
+    fn health(&self) -> NodeHealth {
+        let reported = self.report.as_ref().map(convert::underlay::health).unwrap_or_default();
+        NodeHealth { dial_error: self.dialled.clone().and_then(Result::err), ..reported }
+    }
+
+    fn is_complete(&self, state: &State) -> bool {
+        let is_pending = |path: &v1::NodePath| {
+            let peer = path.node.parse().ok().and_then(|id| state.node(&id));
+            path.state() == node_path::State::Unknown && peer.is_some_and(|peer| peer.is_ready())
+        };
+        self.dialled.is_some()
+            && self
+                .report
+                .as_ref()
+                .is_some_and(|report| report.data_port != 0 && !report.paths.iter().any(is_pending))
+    }
+}
+
+/// Of all sessions; clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observations(Arc<Mutex<BTreeMap<NodeId, Weak<Mutex<Observation>>>>>);
+
+impl Observations {
+    /// Begins that of a new session. It is forgotten when the result is dropped.
+    pub(crate) fn begin(&self, node: NodeId) -> Arc<Mutex<Observation>> {
+        let observation = Arc::default();
+        self.0.lock().insert(node, Arc::downgrade(&observation));
+        observation
+    }
+
+    fn get(&self, node: &NodeId) -> Option<Arc<Mutex<Observation>>> {
+        self.0.lock().get(node)?.upgrade()
+    }
+
+    pub(crate) fn has_session(&self, node: &NodeId) -> bool {
+        self.get(node).is_some()
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<NodeId, NodeHealth> {
+        let mut all = self.0.lock();
+        all.retain(|_, observation| observation.strong_count() > 0);
+        all.iter()
+            .filter_map(|(id, observation)| Some((*id, observation.upgrade()?.lock().health())))
+            .collect()
+    }
+}
+
+/// A node's report for people. With `wait`, once everything has been tried.
+pub(crate) async fn describe(context: &Context, id: NodeId, wait: bool) -> v1::GetNodeHealthResponse {
+    let observe =
+        || context.observations.get(&id).map(|observation| observation.lock().clone()).unwrap_or_default();
+    let node = context.store.state().node(&id).cloned();
+    let will_report = node
+        .as_ref()
+        .is_some_and(|node| node.is_ready() && node.description.agent_generation >= underlay::GENERATION);
+    let began = Instant::now();
+    while wait
+        && will_report
+        && began.elapsed() < CHECK_TIMEOUT
+        && !observe().is_complete(&context.store.state())
+    {
+        sleep(POLL).await;
+    }
+    let state = context.store.state();
+    let mut observation = observe();
+    let findings = health::findings_of_node(&state, id, observation.health(), clock());
+    let name = |id: &str| Some(state.node(&id.parse().ok()?)?.name.clone());
+    if let Some(report) = &mut observation.report {
+        let named = |path: v1::NodePath| {
+            Some(v1::NodePath {
+                node: name(&path.node)?,
+                relay: name(&path.relay).unwrap_or_default(),
+                ..path
+            })
+        };
+        report.paths = report.paths.drain(..).filter_map(named).collect();
+        report.paths.sort_by(|one, other| one.node.cmp(&other.node));
+    }
+    v1::GetNodeHealthResponse {
+        health: observation.report,
+        findings: findings.into_iter().map(|finding| status::to_wire(&state, finding)).collect(),
+        public_address: node
+            .and_then(|node| node.description.public_address)
+            .map(|address| address.to_string())
+            .unwrap_or_default(),
+    }
+}
