@@ -2,12 +2,17 @@
 
 mod addresses;
 mod away;
+mod closed;
 mod encrypted;
+mod findings;
 mod flapping;
+mod fleet;
 pub(crate) mod hosts;
 mod lost;
 mod mesh;
 mod modes;
+mod nat;
 mod oracle;
+mod readdressed;
 mod rolling;
 mod streams;

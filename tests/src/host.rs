@@ -2,10 +2,13 @@
 //! [`Lan`], an address that others reach. The hosts of a test share the files and
 //! processes of its sandbox, and the machine's cgroups.
 
+mod internet;
+
 use std::net::TcpListener;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+pub use self::internet::{Access, Internet, Site};
 use crate::programs;
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
@@ -73,6 +76,20 @@ impl Host {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", self.name)).arg("--").arg(program);
         command
+    }
+
+    /// Runs a shell script on this host, and returns its stdout.
+    #[track_caller]
+    pub fn sh(&self, script: &str) -> String {
+        programs::succeed(self.command("sh").args(["-ec", script]))
+    }
+
+    /// Drops the packets that match one of these rules of nftables before they reach the host, in place of earlier rules.
+    #[track_caller]
+    pub fn block(&self, rules: &[&str]) {
+        let rules: String = rules.iter().map(|rule| format!("{rule} drop; ")).collect();
+        let chain = format!("chain in {{ type filter hook ingress device eth0 priority 0; {rules} }}");
+        self.sh(&format!("nft 'add table netdev provider; delete table netdev provider; table netdev provider {{ {chain}; }}'"));
     }
 
     /// The file that keeps its network namespace.

@@ -22,6 +22,8 @@ pub struct Node<'h> {
     pub host: &'h Host,
     /// More flags of its agent, from the next start on.
     pub flags: Vec<String>,
+    /// Its agent is told no address, from the next start on.
+    pub detects_address: bool,
     /// The cluster's administrator, who has the join token.
     admin: Ctl<'h>,
     controller: String,
@@ -43,6 +45,7 @@ impl<'h> Node<'h> {
             name: name.to_owned(),
             host,
             flags: vec!["--stop-containers-on-exit".to_owned()],
+            detects_address: false,
             admin: admin.clone(),
             controller: format!("{}:7443", admin.host.address()),
             folder,
@@ -92,7 +95,10 @@ impl<'h> Node<'h> {
         let mut command = self.command(programs::ours("agent"));
         command.arg("--data-dir").arg(self.data()).arg("--run-dir").arg(self.folder.join("run"));
         command.args(["--name", &self.name, "--join", &self.controller]);
-        command.args(["--listen", &listen, "--advertise", &listen, "--exit-with-stdin"]);
+        command.arg("--exit-with-stdin");
+        if !self.detects_address {
+            command.args(["--listen", &listen, "--advertise", &listen]);
+        }
         // Only the node's own mount namespace may have its disk.
         let has_joined =
             programs::outcome(self.command("test").arg("-e").arg(self.data().join("identity"))).is_ok();

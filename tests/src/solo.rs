@@ -108,7 +108,7 @@ impl<'h> Solo<'h> {
     /// When it does not run.
     #[track_caller]
     pub fn agent_pid(&self) -> u32 {
-        self.pid_where(|line| line.get(1).is_none_or(|word| word != "keeper"))
+        self.pid_where(|line| line.get(1).is_none_or(|word| word.starts_with('-')))
     }
 
     /// The keeper's process.

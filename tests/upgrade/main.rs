@@ -45,8 +45,21 @@ fn works(group: &Controllers<'_>, step: &str) {
             "2",
             "--config",
             &config,
+            "--publish",
+            "8080:80",
             "roadstead/hello",
         ]);
+        let mut answers = std::collections::BTreeSet::new();
+        wait::closely("both tasks answer on one node", SOON, || {
+            answers.extend(
+                group
+                    .curl("127.0.0.1:8080")?
+                    .lines()
+                    .find(|line| line.starts_with("task "))
+                    .map(str::to_owned),
+            );
+            if answers.len() == 2 { Ok(()) } else { Err(format!("{answers:?}")) }
+        });
         group.ctl(&["service", "scale", &format!("{name}=3")]);
         group.ctl(&["service", "update", "--env-add", "A=1", "--update-parallelism", "0", &name]);
         assert_eq!(ids(group, &name).len(), 3);
@@ -187,6 +200,12 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
         works(&group, &format!("agent {place}"));
     }
     attempt(&group, first, &autoscale, Ok(()));
+    if generation_before() < controller_core::underlay::GENERATION {
+        group.wait_for_output("status", "traffic between nodes is not encrypted");
+    }
+    attempt(&group, first, &["cluster", "update", "--encrypt"], Ok(()));
+    group.wait_for_output("node inspect n0", r#""encrypted": true"#);
+    works(&group, "encrypted");
     let events = group.ctl(&["events", "--cluster", "--since", "1h"]);
     assert!(
         events.contains("service stays was created"),

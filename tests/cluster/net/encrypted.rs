@@ -1,5 +1,5 @@
 //! An encrypted network between the nodes of a cluster, seen from the wire between them: tasks reach each other, nobody
-//! reads along, and while an agent is away nothing leaves its host.
+//! reads along, also while an agent or its tunnel is away.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use itest::cluster::Cluster;
 use itest::ctl::text;
 use itest::host::Lan;
-use itest::wait;
+use itest::{dev, wait};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with, sockopt};
 use serde_json::Value;
 
@@ -75,6 +75,8 @@ fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
     let hosts = lan.hosts(2);
     let mut cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
+    // Everything else is plain.
+    cluster.run("cluster update --trusted-network 192.0.2.0/24");
     cluster.ctl(&["network", "create", "--driver", "overlay", "--opt", "encrypted", "secret"]);
     let create = ["service", "create", "--network", "secret", "--replicas", "2", "--name"];
     let echo = ["busybox", "nc", "-ll", "-p", "7", "-e", "cat"];
@@ -94,9 +96,15 @@ fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
     let (encrypted, is_open) = wire.seen();
     assert!(encrypted > 0 && !is_open, "{encrypted} encrypted packets, canary seen: {is_open}");
 
-    // Without its agent a host is cut off.
     cluster.nodes[0].kill_agent();
-    tell(&mouth, to).expect_err("nobody encrypts it");
+    wait::until("they hear each other without an agent", SOON, heard);
+    // Only a kernel without WireGuard has such processes.
+    for (pid, _) in
+        dev::processes_of(dir.path()).iter().filter(|(_, line)| line.iter().any(|word| word == "tunnel"))
+    {
+        dev::kill(*pid, "KILL");
+    }
+    let _ = tell(&mouth, to);
     assert!(!wire.seen().1, "nothing leaves the host in clear");
     cluster.nodes[0].start_agent();
     wait::until("they hear each other again", SOON, heard);

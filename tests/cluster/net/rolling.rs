@@ -157,3 +157,41 @@ fn a_restart_of_an_agent_fails_no_request() {
     assert!(faults.is_empty(), "{} of {} failed: {faults:?}", faults.len(), served.load(Ordering::Relaxed));
     cluster.ctl(&["service", "rm", "web"]);
 }
+
+#[test]
+fn a_switch_to_encryption_and_to_a_trusted_network_fails_no_request() {
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = lan.hosts(3);
+    let outside = lan.host("client");
+    let cluster = Cluster::start(&hosts, dir.path());
+    cluster.run("cluster update --encrypt=false");
+    serve(&cluster);
+    let stop = Arc::new(AtomicBool::new(false));
+    let served = Arc::new(AtomicUsize::new(0));
+    // A node's own connections are translated otherwise than those of its clients.
+    let start = |number: usize| {
+        client(
+            if number.is_multiple_of(2) { &outside } else { &hosts[0] },
+            format!("{}:8080", hosts[number % 3].address()),
+            number < 10,
+            &stop,
+            &served,
+        )
+    };
+    let clients: Vec<_> = (0..12).map(start).collect();
+    wait_for_answers(&served);
+    for (setting, is_encrypted) in
+        [("--encrypt", true), ("--trusted-network=192.0.2.0/24", false), ("--trusted-network=", true)]
+    {
+        cluster.ctl(&["cluster", "update", setting]);
+        (0..3).for_each(|node| {
+            drop(super::fleet::path(&cluster, node, (node + 1) % 3, |path| path["encrypted"] == is_encrypted))
+        });
+        wait_for_answers(&served);
+    }
+    stop.store(true, Ordering::Relaxed);
+    let faults: Vec<String> =
+        clients.into_iter().flat_map(|client| client.join().expect("a client ends")).collect();
+    assert_eq!(faults, [""; 0], "of {}", served.load(Ordering::Relaxed));
+}

@@ -7,7 +7,7 @@ use controller_core::{
     alerts::Timers,
     health::{Observed, Traffic, findings},
     object::{
-        alert::{AlertChange, Receiver, ReceiverKind, Severity, Silence},
+        alert::{AlertChange, Finding, Receiver, ReceiverKind, Severity, Silence},
         routing::{Issued, Issuer, KeyPair, RoutingChange},
     },
 };
@@ -188,4 +188,26 @@ fn disks_certificates_and_errors_are_found_the_worst_first() {
     assert_eq!(found_with(&cluster, &traffic(100.0, 60.0)), expected);
     assert_eq!(found_with(&cluster, &traffic(2.0, 2.0)), expected[1..]);
     assert_eq!(found_with(&cluster, &traffic(1000.0, 20.0)), expected[1..]);
+}
+
+#[test]
+fn what_keeps_coming_back_fires_although_it_never_lasts() {
+    let cluster = Cluster::new(1);
+    let down = [Finding { severity: Severity::Critical, summary: "n2 is down".into(), ..Finding::default() }];
+    let fires_at = |lasts: u64, every: u64| {
+        let mut timers = Timers::default();
+        (0..10_000).find(|second| {
+            timers
+                .step(
+                    &cluster.state,
+                    &down[..usize::from(second % every < lasts)],
+                    seconds(*second),
+                    cluster.now,
+                )
+                .is_some()
+        })
+    };
+    assert_eq!(fires_at(34, 48), Some(96), "at its third time");
+    assert_eq!(fires_at(5, 120), Some(12 * 120), "once it adds up to the delay");
+    assert_eq!(fires_at(34, 3600), None);
 }

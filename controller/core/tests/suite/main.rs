@@ -36,6 +36,7 @@ mod stacks;
 mod steer;
 mod survey;
 mod takeover;
+mod underlay;
 mod upgrade;
 mod verdict;
 mod volumes;

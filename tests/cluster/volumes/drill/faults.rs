@@ -1,4 +1,4 @@
-//! Crashes, partitions, reinstalled nodes and restored controllers.
+//! Crashes, partitions, bad networks, reinstalled nodes and restored controllers.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -11,6 +11,8 @@ pub(super) enum Fault {
     PowerCut(usize),
     Partition(usize),
     AgentKilled(usize),
+    PortsClosed(usize),
+    AddressChanged(usize),
 }
 
 impl Drill<'_, '_> {
@@ -59,6 +61,44 @@ impl Drill<'_, '_> {
         std::thread::sleep(Duration::from_secs(seconds));
     }
 
+    /// A small MTU and the settings stay: the cluster has to work with them.
+    pub(super) fn disturb_network(&mut self) {
+        self.heal();
+        let index = self.any_holder();
+        let node = &mut self.app.cluster.nodes[index];
+        let what = match self.rng.index(4) {
+            0 => {
+                let rule = *self.rng.pick(&["udp dport 4790", "udp dport 4789-4790", "tcp dport 7444"]);
+                node.host.block(&[rule]);
+                self.fault = Some(Fault::PortsClosed(index));
+                format!("drops {rule}")
+            }
+            1 => {
+                node.host.block(&["ip protocol udp ip length > 1300"]);
+                "drops UDP packets over 1,300 bytes".to_owned()
+            }
+            2 => {
+                node.kill_agent();
+                node.detects_address = true;
+                node.start_agent();
+                let address = format!("192.0.2.{}", 100 + index);
+                set_address(node.host, &address);
+                self.fault = Some(Fault::AddressChanged(index));
+                format!("moves to {address}")
+            }
+            _ => {
+                let setting = *self.rng.pick(&[
+                    "--encrypt=false",
+                    "--encrypt",
+                    "--trusted-network=192.0.2.0/24",
+                    "--trusted-network=",
+                ]);
+                return drop(self.ctl(&format!("cluster update {setting}")));
+            }
+        };
+        self.note(format!("# n{index} {what}"));
+    }
+
     pub(super) fn heal(&mut self) {
         let Some(fault) = self.fault.take() else { return };
         self.note(format!("# {fault:?} ends"));
@@ -67,6 +107,8 @@ impl Drill<'_, '_> {
             Fault::PowerCut(node) => nodes[node].power_on(self.app.lan),
             Fault::Partition(node) => self.app.lan.plug(nodes[node].host, true),
             Fault::AgentKilled(node) => nodes[node].start_agent(),
+            Fault::PortsClosed(node) => nodes[node].host.block(&[]),
+            Fault::AddressChanged(node) => set_address(nodes[node].host, nodes[node].host.address()),
         }
     }
 
@@ -135,4 +177,8 @@ impl Drill<'_, '_> {
         self.mounts.clear();
         joined_since.into_iter().for_each(|node| self.join_again(node, "identity"));
     }
+}
+
+fn set_address(host: &itest::host::Host, address: &str) {
+    host.sh(&format!("ip -4 addr flush dev eth0; ip addr add {address}/24 dev eth0"));
 }

@@ -89,6 +89,7 @@ pub(super) const STEPS: &[Step] = &[
     keeps("sleep", 2, &[], |drill| drill.await_sleep()),
     keeps("controller-backup", 3, &["cluster backup", "cluster update"], |drill| drill.back_up_controller()),
     keeps("fault", 7, &["container kill"], |drill| drill.strike()),
+    keeps("network", 4, &[], |drill| drill.disturb_network()),
     risks("second-stack", 3, &[], |drill| drill.deploy_second_stack()),
     risks("other-volume", 3, &[], |drill| drill.change_volume()),
     risks("adopt", 1, &["volume create", "volume adopt"], |drill| {

@@ -1,0 +1,92 @@
+//! Hosts whose address changes, that leave and come back, or that began alone on loopback.
+
+use std::process::Stdio;
+
+use itest::ctl::Ctl;
+use itest::host::{Access::Public, Internet, Lan};
+use itest::node::Node;
+use itest::programs;
+
+use super::fleet::{Fleet, all_paths_carry, recovers, serve};
+use crate::scratch;
+
+#[test]
+fn the_cluster_follows_workers_and_managers_to_new_addresses() {
+    let internet = Internet::default();
+    let dir = scratch();
+    let sites = [1, 2, 3].map(|number| internet.site(number, Public));
+    let mut fleet = Fleet::start(sites.iter().map(|site| &site.host), dir.path());
+    serve(&fleet, 0, "");
+
+    fleet.nodes[1].kill_agent();
+    internet.renumber(&sites[1], 12);
+    fleet.nodes[1].start_again();
+    fleet.wait_for_output("node ls", "203.0.113.12");
+    recovers(&fleet, 1, 0, "the only manager gets another address", || internet.renumber(&sites[0], 11));
+    fleet.wait_for_output("node ls", "203.0.113.11");
+    // Both workers have to find it for this.
+    fleet.run("service update --env-add A=1 --update-parallelism 0 web");
+
+    fleet.run("node promote n1 n2");
+    fleet.wait_for_success("status");
+    recovers(&fleet, 1, 2, "one of three managers gets another address", || internet.renumber(&sites[2], 13));
+    fleet.wait_for_output("controller ls", "203.0.113.13");
+    all_paths_carry(&fleet, &[0, 1, 2]);
+    fleet.wait_for_success("status");
+}
+
+#[test]
+fn a_host_that_leaves_and_joins_again_keeps_its_name_and_labels() {
+    let lan = Lan::new();
+    let dir = scratch();
+    let hosts = lan.hosts(2);
+    let fleet = Fleet::start(&hosts, dir.path());
+    fleet.run("node update --label-add disk=ssd n1");
+    fleet.run("cluster update --lost-after 10s");
+    fleet.run("service create --name web --publish 8080:80 --constraint node.hostname==n1 --constraint node.labels.disk==ssd roadstead/hello");
+    fleet.nodes[1].run("cluster leave");
+    fleet.join(1);
+    itest::wait::until("it runs there again", crate::SOON, || fleet.curl("127.0.0.1:8080"));
+    assert_eq!(fleet.wait_for_tasks("web", 1)[0]["node"], "n1");
+    fleet.wait_for_success("node rm n1-old");
+    fleet.wait_for_success("status");
+}
+
+#[test]
+fn a_cluster_that_began_on_loopback_grows_and_moves() {
+    let internet = Internet::default();
+    let dir = scratch();
+    let sites = [1, 2].map(|number| internet.site(number, Public));
+    let data = dir.path().join("controller");
+    let mut command = sites[0].host.command(programs::ours("controller"));
+    let mut controller = command
+        .args(["--listen", "0.0.0.0:7443", "--data-dir"])
+        .arg(&data)
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("nsenter starts");
+    let admin = Ctl::new(&sites[0].host, dir.path());
+    admin.wait_for_success(&format!(
+        "context create here --bundle {}/admin --controller 127.0.0.1:7443",
+        data.display()
+    ));
+    admin.wait_for_success("cluster update --lost-after 300s");
+    let join = |number: usize, controller: &str| {
+        let mut node =
+            Node::new(&admin, &sites[number].host, &format!("n{number}")).via(controller.to_owned());
+        node.detects_address = true;
+        let node = node.start();
+        admin.wait_for_nodes(number + 1);
+        node
+    };
+    let _first = join(0, "127.0.0.1:7443");
+    serve(&admin, 0, "");
+    let _second = join(1, "203.0.113.1:7443");
+    all_paths_carry(&admin, &[0, 1]);
+
+    internet.renumber(&sites[0], 11);
+    admin.wait_for_output("node ls", "203.0.113.11");
+    admin.run("service update --env-add A=1 --update-parallelism 0 web");
+    all_paths_carry(&admin, &[0, 1]);
+    controller.kill().and_then(|()| controller.wait()).expect("it is our child");
+}
