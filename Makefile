@@ -159,6 +159,12 @@ guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12
 		ROADSTEAD_ZOO=$(or $(ZOO),all) ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture'
 	@GUEST_KERNEL=5.10 GUEST_CPUS=1 ROADSTEAD_ZOO=scratch,redis,nginx,postgres ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture
 
+.PHONY: debian-13
+debian-13: ## Join a whole Debian 13 with firewalld and AppArmor in QEMU, and move and back up PostgreSQL there; needs root
+	@tests/install guest
+	@$(CARGO) build --locked --workspace --bins --tests
+	@tests/guest/debian/run
+
 .PHONY: platforms
 platforms: ## Test arm64 and rootless limits in QEMU, the static agent, ctl.exe under Wine, and link ctl for macOS (PLATFORMS selects); needs root
 	@tests/platforms/run $(PLATFORMS)

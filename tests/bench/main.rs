@@ -4,7 +4,7 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `lists`, `layer`, `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`.
+//! `lists`, `layer` (or only its `hosts`), `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod before;
@@ -50,6 +50,9 @@ pub(crate) const NETWORK_POOL: [&str; 2] = ["--network-pool", "8"];
 const LIVES: usize = 400;
 
 fn main() {
+    if std::env::args().skip(1).eq(["hosts"]) {
+        return net::print_hosts(itest::scratch().path());
+    }
     itest::programs::need_root();
     let parts: Vec<String> = std::env::args().skip(1).collect();
     let is_wanted = |part: &str| parts.is_empty() || parts.iter().any(|wanted| wanted == part);

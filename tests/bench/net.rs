@@ -98,6 +98,12 @@ pub(crate) fn print_layer(dir: &Path) {
     hosts::print_all(dir);
 }
 
+/// Prints only the ways between hosts.
+pub(crate) fn print_hosts(dir: &Path) {
+    head();
+    hosts::print_all(dir);
+}
+
 /// Prints what it takes to make networks and to remove them, one after the other.
 pub(crate) fn print_networks(dev: &Dev<'_>, docker: &Docker<'_>) {
     let ours = |number: usize| {

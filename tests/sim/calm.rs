@@ -38,6 +38,9 @@ impl World {
             .or_else(|| self.misrouted(state))
             .or_else(|| state.cluster_volumes().find_map(|volume| unsettled_volume(state, volume)))
             .or_else(|| undrained(state))
+            .or_else(|| {
+                crate::member::underlay::is_due(state).then(|| "the cluster is not encrypted".to_owned())
+            })
             .or_else(|| colocation::apart(state))
             .or_else(|| self.judge.messages.unsettled(state))
     }

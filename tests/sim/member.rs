@@ -27,6 +27,7 @@ pub(crate) mod one_off;
 pub(crate) mod session;
 pub(crate) mod stack;
 pub(crate) mod turn;
+pub(crate) mod underlay;
 
 /// The machine.
 #[derive(Debug)]

@@ -53,6 +53,8 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) lines: BTreeMap<u64, Line>,
     pub(crate) next_line: u64,
+    /// When each node that has heard of the switch to encryption has made it.
+    pub(crate) switches_at: BTreeMap<controller_core::NodeId, u64>,
     pub(crate) members: Vec<Member>,
     /// The last one is the spare machine that others are copied to.
     pub(crate) hosts: Vec<Host>,
@@ -85,6 +87,7 @@ impl World {
             network: Network::new(),
             lines: BTreeMap::new(),
             next_line: 1,
+            switches_at: BTreeMap::new(),
             members,
             hosts,
             copies: BTreeMap::new(),
@@ -169,6 +172,7 @@ impl World {
                 self.queue.put(self.now + LOOK, Event::Look { member, life });
                 self.step_time(member);
                 self.look_at_alerts(member)?;
+                self.look_at_underlay(member)?;
                 self.look_at_group(member)
             }
             Event::Written { member, life } if self.lives(member, life) => self.written(member),

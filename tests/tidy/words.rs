@@ -58,6 +58,7 @@ const fn by_descriptor(word: &'static str) -> Rule {
     let except = &[
         "agent/runtime/src/keeper/",
         "agent/runtime/src/oci/",
+        "agent/runtime/src/process/confine.rs",
         "agent/runtime/src/trial.rs",
         "agent/runtime/src/cgroup/tracked.rs",
         "agent/runtime/src/execute/host_device.rs",

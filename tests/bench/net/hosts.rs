@@ -34,6 +34,16 @@ pub(super) fn print_all(dir: &Path) {
             iperf(&by_hand[0].namespace(), &by_hand[1].namespace(), "10.8.0.2"),
         ];
         println!("{what}: 4 streams of iperf3 carry {:.1} Gbit/s, by hand {:.1} Gbit/s", rates[0], rates[1]);
+        if trusted.is_none()
+            && let Some(bare) = bare_wireguard(&hosts[2], &hosts[3], dir, &keys)
+        {
+            println!(
+                "{what}: {:.0} Mbit/s beside {:.0} Mbit/s of bare WireGuard between two hosts: {:.2}",
+                rates[0] * 1e3,
+                bare * 1e3,
+                rates[0] / bare
+            );
+        }
         for node in nodes {
             node.run(async |network| {
                 network.overlay().remove().await.expect("it goes");
@@ -41,6 +51,24 @@ pub(super) fn print_all(dir: &Path) {
             });
         }
     }
+}
+
+/// Gigabits per second from one host to the other; `None` if the kernel has no WireGuard.
+fn bare_wireguard(from: &Host, to: &Host, dir: &Path, keys: &[PrivateKey; 2]) -> Option<f64> {
+    for (number, host, other) in [(1, from, to), (2, to, from)] {
+        programs::outcome(host.command("ip").args(["link", "add", "bare", "type", "wireguard"])).ok()?;
+        let peer = format!(
+            "peer {} endpoint {}:51820 allowed-ips 10.7.0.0/24",
+            keys[2 - number].public(),
+            other.address()
+        );
+        host.sh(&format!(
+            "cat {}/key{number} | wg set bare listen-port 51820 private-key /dev/stdin {peer}",
+            dir.display()
+        ));
+        host.sh(&format!("ip addr add 10.7.0.{number}/24 dev bare; ip link set bare up"));
+    }
+    Some(iperf(&from.namespace(), &to.namespace(), "10.7.0.2"))
 }
 
 /// A container on a host with such a tunnel to the other one.
@@ -72,7 +100,7 @@ fn iperf(from: &PathBuf, to: &PathBuf, address: &str) -> f64 {
     };
     programs::succeed(&mut command(to, "--server --one-off --daemon"));
     let said =
-        programs::succeed(&mut command(from, &format!("--client {address} --parallel 4 --time 3 --json")));
+        programs::succeed(&mut command(from, &format!("--client {address} --parallel 4 --time 10 --json")));
     let said: Value = serde_json::from_str(&said).expect("it prints JSON");
     said["end"]["sum_received"]["bits_per_second"].as_f64().unwrap_or_default() / 1e9
 }

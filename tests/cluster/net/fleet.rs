@@ -95,7 +95,7 @@ pub(super) fn in_task(cluster: &Ctl<'_>, node: usize, script: &str) -> Result<St
 pub(super) fn all_paths_carry(cluster: &Ctl<'_>, nodes: &[usize]) {
     let script: String = nodes
         .iter()
-        .map(|to| format!("echo n{to}; [ $(timeout 30 wget -qO- http://n{to}/big | wc -c) = 1000000 ];"))
+        .map(|to| format!("echo n{to}; [ $(timeout 20 wget -qO- http://n{to}/big | wc -c) = 1000000 ];"))
         .collect();
     for from in nodes {
         wait::until(&format!("n{from} fetches from all"), SOON, || in_task(cluster, *from, &script));

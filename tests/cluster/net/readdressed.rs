@@ -27,7 +27,9 @@ fn the_cluster_follows_workers_and_managers_to_new_addresses() {
     // Both workers have to find it for this.
     fleet.run("service update --env-add A=1 --update-parallelism 0 web");
 
-    fleet.run("node promote n1 n2");
+    fleet
+        .host
+        .sh(&format!("docker -H unix://{}/data/run/docker.sock node promote n1 n2", fleet.root().display()));
     fleet.wait_for_success("status");
     recovers(&fleet, 1, 2, "one of three managers gets another address", || internet.renumber(&sites[2], 13));
     fleet.wait_for_output("controller ls", "203.0.113.13");

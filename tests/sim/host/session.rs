@@ -1,6 +1,6 @@
 //! What the session of an agent does: finds who leads, registers, beats, takes assignments and sends reports.
 
-use controller_core::{DISK_FULL, NodeDescription, Resources, Task, protection};
+use controller_core::{DISK_FULL, NodeDescription, Resources, Task, underlay};
 use proto::v1::{Assignments, Report, TaskState, VolumeAssignments};
 
 use super::{Agent, Entry};
@@ -51,7 +51,7 @@ impl World {
         let member_life = self.members[member].life;
         self.lines.insert(line, Line::new(host, member, member_life, node));
         let disk_percent = if self.hosts[host].full { DISK_FULL } else { 0 };
-        let agent_generation = if self.plan.moves_data { protection::GENERATION } else { 0 };
+        let agent_generation = if self.plan.moves_data { underlay::GENERATION } else { 0 };
         let description = NodeDescription {
             disk_percent,
             agent_generation,

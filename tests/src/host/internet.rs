@@ -56,8 +56,7 @@ impl Internet {
         let mut host = Host::new("site");
         host.address = Some(format!("203.0.113.{number}"));
         let router = (access != Access::Public).then(|| router_for(&host, access));
-        let opened = router.as_ref().unwrap_or(&host).spawn(|| Tun::open("eth0"));
-        let line = Arc::new(opened.join().expect("a thread").expect("we are root"));
+        let line = tun(router.as_ref().unwrap_or(&host), "eth0");
         self.carry(Arc::clone(&line));
         let site = Site { host, router, line };
         self.renumber(&site, number);
@@ -85,13 +84,7 @@ impl Internet {
 
     fn carry(&self, line: Arc<Tun>) {
         let (sent, on_the_way) = mpsc::channel::<(Instant, Vec<u8>)>();
-        std::thread::spawn(move || {
-            let mut packet = [0; 1500];
-            while poll(&mut [PollFd::new(&line, PollFlags::IN)], None).is_ok()
-                && let Ok(length) = rustix::io::read(&line, &mut packet)
-                && sent.send((Instant::now() + ONE_WAY, packet[..length].to_vec())).is_ok()
-            {}
-        });
+        read(line, move |packet| sent.send((Instant::now() + ONE_WAY, packet.to_vec())).is_ok());
         let backbone = Arc::clone(&self.0);
         std::thread::spawn(move || {
             for (due, packet) in on_the_way {
@@ -115,19 +108,38 @@ impl Backbone {
     }
 }
 
+fn tun(host: &Host, name: &'static str) -> Arc<Tun> {
+    Arc::new(host.spawn(|| Tun::open(name)).join().expect("a thread").expect("we are root"))
+}
+
+/// Hands each packet that a host sends to `take`, for as long as that returns true.
+fn read(line: Arc<Tun>, take: impl Fn(&[u8]) -> bool + Send + 'static) {
+    std::thread::spawn(move || {
+        let mut packet = [0; 1500];
+        while poll(&mut [PollFd::new(&line, PollFlags::IN)], None).is_ok()
+            && let Ok(length) = rustix::io::read(&line, &mut packet)
+            && take(&packet[..length])
+        {}
+    });
+}
+
 fn router_for(host: &Host, access: Access) -> Host {
     let router = Host::new("router");
+    // Not a veth: that leaves checksums unfinished, and the kernel's NAT spoils those of VXLAN.
+    let ends = [tun(&router, "lan"), tun(host, "eth0")];
+    for (from, to) in ends.iter().cloned().zip(ends.iter().rev().cloned()) {
+        read(from, move |packet| rustix::io::write(&to, packet).is_ok());
+    }
     let (inbound, outbound) = match access {
         Access::Cloud => ("dnat to 192.168.1.2", "masquerade"),
         _ => ("drop", "masquerade random"),
     };
     router.sh(&format!(
-        "ip link add lan up type veth peer name eth0 netns {}; ip addr add 192.168.1.1/24 dev lan
+        "ip addr add 192.168.1.1/24 dev lan
         echo 1 >/proc/sys/net/ipv4/ip_forward
         nft 'table ip nat {{ chain in {{ type nat hook prerouting priority -100; iifname eth0 {inbound}; }}
-            chain out {{ type nat hook postrouting priority 100; oifname eth0 {outbound}; }}; }}'",
-        host.name
+            chain out {{ type nat hook postrouting priority 100; oifname eth0 {outbound}; }}; }}'"
     ));
-    host.sh("ip link set eth0 up; ip addr add 192.168.1.2/24 dev eth0; ip route add default via 192.168.1.1");
+    host.sh("ip addr add 192.168.1.2/24 dev eth0; ip route add default via 192.168.1.1");
     router
 }

@@ -307,6 +307,18 @@ impl Expressions {
         self.family(family).port(None).look_up(map).add("nat", &nat)
     }
 
+    /// The connection's destination port was in the set before it was translated.
+    pub(super) fn original_port_in(self, set: Set) -> Self {
+        self.add("ct", &Attributes::default().number(1, REGISTER).number(2, 12).bytes(3, &[0]))
+            .member(Is::Equal, set)
+    }
+
+    /// Lets the packet come from a random port.
+    pub(super) fn randomize_source_port(self, family: Family) -> Self {
+        self.family(family)
+            .add("nat", &Attributes::default().number(1, 0).number(2, u32::from(family as u8)).number(7, 4))
+    }
+
     /// Gives the packet the source that the map has for the interface it leaves by.
     pub(super) fn translate_source(self, family: Family, map: Set) -> Self {
         let nat = Attributes::default().number(1, 0).number(2, u32::from(family as u8)).number(3, REGISTER);

@@ -76,12 +76,13 @@ const NODE_MARK: u32 = 0x5200_0000;
 /// A task that reached itself.
 const ITSELF: u32 = 0x5300_0000;
 
-const CHAINS: [(&str, Hook); 8] = [
+const CHAINS: [(&str, Hook); 9] = [
     ("spoofed", Hook { kind: "filter", number: 0, priority: -300 }),
     ("through", Hook { kind: "filter", number: 0, priority: -150 }),
     ("nodes", Hook { kind: "nat", number: 0, priority: -101 }),
     ("gone", Hook { kind: "filter", number: 0, priority: -50 }),
     ("tasks-in", Hook { kind: "filter", number: 1, priority: 0 }),
+    ("nodes-in", Hook { kind: "nat", number: 1, priority: 100 }),
     ("tasks", Hook { kind: "filter", number: 2, priority: 0 }),
     ("unmarked", Hook { kind: "filter", number: 4, priority: -150 }),
     ("tasks-out", Hook { kind: "nat", number: 4, priority: 100 }),

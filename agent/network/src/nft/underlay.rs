@@ -4,6 +4,7 @@
 //! chain spoofed   { ip daddr 247.112.0.0/14 iifname != "rswg*" iifname != "lo" drop }        and for saddr
 //! chain nodes     { WIREGUARD fib daddr type local dnat to : meta l4proto . th dport map @tunnel-port
 //!                   iifname "rsvx*" ip daddr 169.254.0.0/16 dnat to meta l4proto . th dport map @api }
+//! chain nodes-in  { ct status dnat ct original proto-dst @data-port snat random }
 //! chain tasks-in  { udp dport @data-port jump vxlan }
 //! chain vxlan     { TUNNELLED iifname "rswg*" ip saddr 247.112.0.0/14 accept
 //!                   TUNNELLED drop
@@ -173,5 +174,14 @@ pub(super) fn write(add: &mut impl FnMut(&'static str, Expressions)) {
         // A message of WireGuard begins with a type of 1 to 4, and one of VXLAN with the flag 8.
         let wireguard = rule().protocol(17).transport_word(8, 0xf8ff_ffff, 0);
         add("nodes", wireguard.destination(Equal, Local).redirect(family, Set::TunnelPort));
+        // Its replies would otherwise belong to this node's own attempts at the closed port.
+        add(
+            "nodes-in",
+            rule()
+                .protocol(17)
+                .was_translated()
+                .original_port_in(Set::DataPort)
+                .randomize_source_port(family),
+        );
     }
 }

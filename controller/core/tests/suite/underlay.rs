@@ -25,7 +25,7 @@ fn host(number: u8) -> NodeDescription {
 
 fn of(count: u8) -> Cluster {
     let mut cluster = Cluster::empty();
-    cluster.network("ingress", "10.64.0.0/16");
+
     (1..=count).for_each(|number| _ = cluster.join_with(&format!("n{number}"), host(number)));
     cluster
 }

@@ -17,6 +17,8 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(50);
 const MAX_FINDINGS: usize = 8;
+/// Longer ranges are for ports that a program opens on demand.
+const MAX_RANGE: u16 = 4;
 
 pub(super) async fn explain(context: &Context, names: &BTreeSet<String>) -> Vec<String> {
     let state = context.store.state();
@@ -38,12 +40,15 @@ pub(super) async fn explain(context: &Context, names: &BTreeSet<String>) -> Vec<
 
 /// The published ports on which one of its tasks does not listen; `None` if there is none to ask.
 async fn closed_ports(context: &Context, state: &State, service: &Service) -> Option<Vec<String>> {
-    let mut ports: Vec<&PublishedPort> = service
-        .spec
-        .ports
-        .iter()
-        .filter(|port| port.protocol == Protocol::Tcp && port.count() == 1)
-        .collect();
+    let single = |range: &PublishedPort, offset: u16| PublishedPort {
+        published: range.published.saturating_add(offset),
+        target: range.target.saturating_add(offset),
+        ..*range
+    };
+    let ranges =
+        service.spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp && port.count() <= MAX_RANGE);
+    let mut ports: Vec<PublishedPort> =
+        ranges.flat_map(|range| (0..range.count()).map(move |offset| single(range, offset))).collect();
     let task =
         state.tasks_of_service(&service.id).find(|task| !ports.is_empty() && task.takes_connections())?;
     let mut agent =
@@ -68,7 +73,7 @@ async fn closed_ports(context: &Context, state: &State, service: &Service) -> Op
                     port.published, service.spec.name, port.target
                 )
             };
-            return Some(ports.into_iter().map(warning).collect());
+            return Some(ports.iter().map(warning).collect());
         }
         sleep(POLL).await;
     }
