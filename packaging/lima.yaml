@@ -1,5 +1,5 @@
 # A Lima machine with Roadstead's engine. See docs/guide/laptop.md.
-minimumLimaVersion: 1.1.0
+minimumLimaVersion: 2.0.0
 base: template://_images/debian-13
 
 param:

@@ -244,7 +244,8 @@ impl Known {
 
     /// The ports that every node serves.
     pub(super) fn ports(&self) -> Vec<PublishedPort> {
-        let mut ports: BTreeMap<HostPorts, BTreeSet<(Distance, (IpAddr, u16))>> = BTreeMap::new();
+        type Target = (IpAddr, u16);
+        let mut ports: BTreeMap<HostPorts, BTreeSet<(Distance, Target)>> = BTreeMap::new();
         // Held from the start, so that nobody takes them while no task is ready.
         for port in self.services.values().flat_map(|service| &service.ports).filter_map(host_ports) {
             ports.entry(port).or_default();

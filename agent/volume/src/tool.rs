@@ -91,14 +91,14 @@ impl Run {
     /// Lets a confined program read `source` at `target`.
     pub(crate) fn read_only(self, source: &Path, target: impl Into<PathBuf>) -> Self {
         self.confine(|sandbox| {
-            sandbox.binds.push(Bind { source: source.to_owned(), target: target.into(), is_writable: false })
+            sandbox.binds.push(Bind { source: source.to_owned(), target: target.into(), is_writable: false });
         })
     }
 
     /// Lets it write there too.
     pub(crate) fn writable(self, source: &Path, target: impl Into<PathBuf>) -> Self {
         self.confine(|sandbox| {
-            sandbox.binds.push(Bind { source: source.to_owned(), target: target.into(), is_writable: true })
+            sandbox.binds.push(Bind { source: source.to_owned(), target: target.into(), is_writable: true });
         })
     }
 

@@ -91,7 +91,7 @@ fn a_small_mtu_is_found_although_fragments_and_icmp_are_dropped() {
     // It shrinks under running tasks.
     serve(&fleet, 0, "");
     sites.iter().for_each(|site| {
-        site.edge().block(&["ip length > 1400", "ip frag-off & 0x3fff != 0", "ip protocol icmp"])
+        site.edge().block(&["ip length > 1400", "ip frag-off & 0x3fff != 0", "ip protocol icmp"]);
     });
     for (encrypt, mtu) in [(true, 1278), (false, 1338)] {
         fleet.run(&format!("cluster update --encrypt={encrypt}"));

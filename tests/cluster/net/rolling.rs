@@ -186,7 +186,9 @@ fn a_switch_to_encryption_and_to_a_trusted_network_fails_no_request() {
     {
         cluster.ctl(&["cluster", "update", setting]);
         (0..3).for_each(|node| {
-            drop(super::fleet::path(&cluster, node, (node + 1) % 3, |path| path["encrypted"] == is_encrypted))
+            drop(super::fleet::path(&cluster, node, (node + 1) % 3, |path| {
+                path["encrypted"] == is_encrypted
+            }));
         });
         wait_for_answers(&served);
     }

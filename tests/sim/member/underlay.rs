@@ -43,9 +43,8 @@ impl World {
             reports.insert(host.node, NodeHealth { encryption, ..NodeHealth::default() });
         }
         let Some(finish) = underlay::finish_switch(&process.state, &reports) else { return Ok(()) };
-        let mut ready = process.state.nodes().filter(|node| node.is_ready());
-        if let Some(node) = ready.find(|node| self.switches_at.get(&node.id).is_none_or(|at| *at > self.now))
-        {
+        let still_sends = |id| self.switches_at.get(&id).is_none_or(|at| *at > self.now);
+        if let Some(node) = process.state.nodes().find(|node| node.is_ready() && still_sends(node.id)) {
             return Err(Broken::new("plain packets are accepted while a ready node sends them", &node.name));
         }
         self.propose(member, &finish, Purpose::Members)

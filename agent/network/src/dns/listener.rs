@@ -100,7 +100,7 @@ fn name(protocol: &str, address: IpAddr) -> String {
 fn registered<T>(address: IpAddr, socket: io::Result<T>) -> Option<T> {
     socket
         .inspect_err(|error| {
-            problems::failed("dns", &format!("cannot serve DNS on {address}; restart the agent"), error)
+            problems::failed("dns", &format!("cannot serve DNS on {address}; restart the agent"), error);
         })
         .ok()
 }

@@ -313,10 +313,13 @@ impl Expressions {
             .member(Is::Equal, set)
     }
 
-    /// Lets the packet come from a random port.
-    pub(super) fn randomize_source_port(self, family: Family) -> Self {
+    /// Lets the packet come from a port of the range.
+    pub(super) fn translate_source_port(self, family: Family, first: u16, last: u16) -> Self {
+        let nat = Attributes::default().number(1, 0).number(2, u32::from(family as u8));
         self.family(family)
-            .add("nat", &Attributes::default().number(1, 0).number(2, u32::from(family as u8)).number(7, 4))
+            .load(REGISTER, &first.to_be_bytes())
+            .load(REGISTER + 1, &last.to_be_bytes())
+            .add("nat", &nat.number(5, REGISTER).number(6, REGISTER + 1))
     }
 
     /// Gives the packet the source that the map has for the interface it leaves by.
@@ -361,8 +364,7 @@ impl Expressions {
 
     /// Marks the packet.
     pub(super) fn mark(self, mark: u32) -> Self {
-        let data = Attributes::default().bytes(1, &mark.to_ne_bytes());
-        self.add("immediate", &Attributes::default().number(1, REGISTER).nest(2, &data)).set_mark()
+        self.load(REGISTER, &mark.to_ne_bytes()).set_mark()
     }
 
     /// Marks the packet as its connection is.
@@ -404,6 +406,11 @@ impl Expressions {
         }
         let data = Attributes::default().nest(2, &verdict);
         self.add("immediate", &Attributes::default().number(1, VERDICT_REGISTER).nest(2, &data))
+    }
+
+    fn load(self, register: u32, value: &[u8]) -> Self {
+        let data = Attributes::default().bytes(1, value);
+        self.add("immediate", &Attributes::default().number(1, register).nest(2, &data))
     }
 
     fn set_mark(self) -> Self {

@@ -1,15 +1,15 @@
 //! What may enter the cluster's networks from the network between the hosts. Rules for `4` are there for `6` too:
 //!
 //! ```text
-//! chain spoofed   { ip daddr 247.112.0.0/14 iifname != "rswg*" iifname != "lo" drop }        and for saddr
+//! chain spoofed   { ip daddr 247.112.0.0/14 iifname != "rswg*" iifname != "lo" drop          and for saddr
+//!                   udp dport @data-port PLAIN ip saddr @trusted4 fib saddr . iif oif missing drop }
 //! chain nodes     { WIREGUARD fib daddr type local dnat to : meta l4proto . th dport map @tunnel-port
 //!                   iifname "rsvx*" ip daddr 169.254.0.0/16 dnat to meta l4proto . th dport map @api }
-//! chain nodes-in  { ct status dnat ct original proto-dst @data-port snat random }
+//! chain nodes-in  { ct status dnat ct original proto-dst @data-port snat to :61000-65535 }
 //! chain tasks-in  { udp dport @data-port jump vxlan }
 //! chain vxlan     { TUNNELLED iifname "rswg*" ip saddr 247.112.0.0/14 accept
 //!                   TUNNELLED drop
-//!                   PLAIN ip saddr != @plain4 drop
-//!                   PLAIN ip saddr @trusted4 fib saddr . iif oif missing drop }
+//!                   PLAIN ip saddr != @plain4 drop }
 //! ```
 //!
 //! PLAIN and TUNNELLED are our two VXLAN identifiers: other programs may use the same port with theirs.
@@ -48,6 +48,7 @@ pub(super) const WIREGUARD: &str = "rswg*";
 pub(super) const CHAIN: &str = "vxlan";
 /// The nodes' own addresses on the overlay.
 pub(super) const NODES: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(169, 254, 0, 0), 16);
+const VNI_MASK: u32 = 0xffff_ff00;
 const SETS: [Set; 9] = [
     Set::DataPort,
     Set::TunnelPort,
@@ -158,7 +159,7 @@ pub(super) fn write(add: &mut impl FnMut(&'static str, Expressions)) {
     add("nodes", to_node.port(None).look_up(Set::Api).translate(Family::Ipv4, false));
 
     add("tasks-in", rule().protocol(17).port_in(Set::DataPort).jump(CHAIN));
-    let vxlan = |id: u32| rule().transport_word(12, 0xffff_ff00, id << 8);
+    let vxlan = |id: u32| rule().transport_word(12, VNI_MASK, id << 8);
     add(CHAIN, vxlan(TUNNELLED_VNI).interface(In, Equal, WIREGUARD).address_within(Source, INNER).accept());
     add(CHAIN, vxlan(TUNNELLED_VNI).drop());
     for family in Family::BOTH {
@@ -168,20 +169,21 @@ pub(super) fn write(add: &mut impl FnMut(&'static str, Expressions)) {
                 .address_in(Source, NotEqual, family, of(family, Set::Plain4, Set::Plain6))
                 .drop(),
         );
-        let trusted =
-            vxlan(PLAIN_VNI).address_in(Source, Equal, family, of(family, Set::Trusted4, Set::Trusted6));
-        add(CHAIN, trusted.leads_back(Source, false).drop());
+        // Linux 6.1 looks up the way back only before it routes a packet.
+        let plain = rule().protocol(17).port_in(Set::DataPort).transport_word(12, VNI_MASK, PLAIN_VNI << 8);
+        let trusted = plain.address_in(Source, Equal, family, of(family, Set::Trusted4, Set::Trusted6));
+        add("spoofed", trusted.leads_back(Source, false).drop());
         // A message of WireGuard begins with a type of 1 to 4, and one of VXLAN with the flag 8.
         let wireguard = rule().protocol(17).transport_word(8, 0xf8ff_ffff, 0);
         add("nodes", wireguard.destination(Equal, Local).redirect(family, Set::TunnelPort));
         // Its replies would otherwise belong to this node's own attempts at the closed port.
         add(
             "nodes-in",
-            rule()
-                .protocol(17)
-                .was_translated()
-                .original_port_in(Set::DataPort)
-                .randomize_source_port(family),
+            rule().protocol(17).was_translated().original_port_in(Set::DataPort).translate_source_port(
+                family,
+                61000,
+                u16::MAX,
+            ),
         );
     }
 }

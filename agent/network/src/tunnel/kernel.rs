@@ -87,7 +87,7 @@ impl Device {
             match attribute {
                 PeerAttribute::PersistentKeepalive(seconds) => peer.keepalive = *seconds > 0,
                 PeerAttribute::AllowedIps(ranges) => {
-                    peer.allowed.extend(ranges.iter().filter_map(range_from_wire))
+                    peer.allowed.extend(ranges.iter().filter_map(range_from_wire));
                 }
                 _ => {}
             }

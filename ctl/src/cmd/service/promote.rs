@@ -49,7 +49,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     if waited.map_err(|error| rollback::what_runs(error, name))? {
         match rollout {
             Some(rollout) => {
-                stack::finish(&global.into(), rollout, global.output, args.waiting.quiet).await?
+                stack::finish(&global.into(), rollout, global.output, args.waiting.quiet).await?;
             }
             None => output::line(&format!("{name} runs revision {}", service.spec_version)),
         }
