@@ -46,6 +46,6 @@ impl Abilities {
             }
             tokio::time::sleep(RETRY).await;
         }
-        std::future::pending().await;
+        std::future::pending::<()>().await;
     }
 }

@@ -237,7 +237,9 @@ async fn an_agent_registers_beats_and_reports_what_it_was_assigned() {
     let mut bench = Bench::new().await;
     let mut peer = bench.peer().await;
     let Up::Register(register) = peer.next().await else { panic!("it does not register first") };
-    assert_eq!((register.name.as_str(), register.address.as_str()), ("host", "127.0.0.1:7444"));
+    let address: std::net::SocketAddr = register.address.parse().expect("its host is filled in");
+    assert_eq!((register.name.as_str(), address.port()), ("host", 7444));
+    assert!(dial::is_local(address.ip()));
     peer.welcome().await;
     bench.linked(true).await;
     assert_eq!(bench.link.borrow().node_name, "host-2");
