@@ -66,8 +66,7 @@ fn a_join_names_the_closed_port_and_swarms_firewall_is_enough() {
 
     for host in &hosts {
         // A provider's firewall, and the host's own behind it. The host ignores pings too.
-        // Without the counter, nft 1.0.6 merges the two comparisons into one.
-        host.block(&["udp dport != 4789 counter udp sport != 4789"]);
+        host.block(&["udp dport > 4789 udp sport > 4789"]);
         host.sh("echo 1 >/proc/sys/net/ipv4/icmp_echo_ignore_all
             nft 'table inet own { chain in { type filter hook input priority 0; policy drop; ct state established accept
                 iifname lo accept; iifname eth0 tcp dport 7443-7444 accept; iifname eth0 udp dport 4789 accept; }
