@@ -130,6 +130,21 @@ impl Links {
 
     /// The ranges that this host has addresses in or routes to, but for the default routes.
     pub(super) async fn routed(&self) -> Result<Vec<IpNet>, NetworkError> {
+        Ok(self.routes().await?.into_iter().map(|route| route.destination).collect())
+    }
+
+    /// Without the routes of the cluster's own networks, which may be left from a network that had the same range.
+    pub(super) async fn routed_outside_cluster(&self) -> Result<Vec<IpNet>, NetworkError> {
+        Ok(self
+            .routes()
+            .await?
+            .into_iter()
+            .filter(|route| !route.is_overlay)
+            .map(|route| route.destination)
+            .collect())
+    }
+
+    async fn routes(&self) -> Result<Vec<HostRoute>, NetworkError> {
         let asked = Instant::now();
         let mut last = self.routed.lock().await;
         if let Some((_, found)) = last.as_ref().filter(|(since, _)| *since >= asked) {
@@ -142,11 +157,22 @@ impl Links {
             message.header.address_family = family;
             let dump = self.handle().route().get(message).execute().try_collect::<Vec<_>>();
             let routes = request(|| "list routes".into(), dump).await?;
-            found.extend(routes.iter().filter_map(destination));
+            found.extend(routes.iter().filter_map(|route| {
+                Some(HostRoute {
+                    destination: destination(route)?,
+                    is_overlay: route.header.protocol == crate::overlay::OURS,
+                })
+            }));
         }
         *last = Some((since, found.clone()));
         Ok(found)
     }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct HostRoute {
+    destination: IpNet,
+    is_overlay: bool,
 }
 
 /// Where a route of our own kind leads: not to everything, to nobody, or to all of a network.

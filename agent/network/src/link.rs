@@ -10,7 +10,6 @@ use std::{
 };
 
 use futures::{StreamExt, TryStreamExt, future};
-use ipnet::IpNet;
 use rtnetlink::{
     Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth,
     packet_route::{
@@ -87,7 +86,7 @@ pub(super) struct Links {
     connection: Connection,
     /// Held while a table is listed: the kernel lists one at a time for each socket. What was found last, and since when
     /// it was looked for, is for those who waited.
-    pub(super) routed: tokio::sync::Mutex<Option<(Instant, Vec<IpNet>)>>,
+    pub(super) routed: tokio::sync::Mutex<Option<(Instant, Vec<crate::bridge::HostRoute>)>>,
     pub(super) uplink: Uplink,
 }
 

@@ -210,8 +210,16 @@ impl Networks {
             problems::clear(id);
         }
         let new: Vec<_> = wanted.into_iter().filter(|(id, _)| !known.contains(id)).collect();
-        let routed = if new.is_empty() { Vec::new() } else { self.inner.host.inner.links.routed().await? };
+        let routed = if new.is_empty() {
+            Vec::new()
+        } else {
+            self.inner.host.inner.links.routed_outside_cluster().await?
+        };
+        // A provider's 10.0.0.0/8 or a VPN's 0.0.0.0/1 is no sign of hosts in a network's range.
+        let (catch_all, routed): (Vec<IpNet>, Vec<IpNet>) =
+            routed.iter().partition(|net| net.prefix_len() <= 8);
         for (id, spec) in new {
+            rules::overlaps(&spec, &catch_all).for_each(|overlap| tracing::warn!("{overlap}"));
             problems::set(&id, rules::overlaps(&spec, &routed));
             // Not of this host: nobody removes it here.
             let record = Record { spec, created_at_ms: 0 };

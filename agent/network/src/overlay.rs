@@ -47,6 +47,7 @@ mod wireguard;
 
 pub(crate) use device::{PLAIN, PLAIN_VNI, TUNNELLED, TUNNELLED_VNI};
 pub(crate) use entry::own_addresses;
+pub(crate) use message::OURS;
 pub(crate) use reset::packet::checksum;
 pub(crate) use underlay::INNER;
 

@@ -110,6 +110,23 @@ fn a_deploy_says_why_its_addresses_do_not_answer() {
 }
 
 #[test]
+fn an_overlap_is_a_finding_only_with_a_specific_route_that_is_not_the_overlays() {
+    let lan = Lan::new();
+    let dir = scratch();
+    let hosts = lan.hosts(1);
+    hosts[0].sh("ip route add 10.0.0.0/8 dev eth0; ip route add 10.9.3.0/25 dev eth0");
+    let fleet = Fleet::start(&hosts, dir.path());
+    // As a restore of the controllers leaves it, of a network with another ID.
+    hosts[0].sh("ip route add unreachable 10.9.1.0/24 proto 82");
+    for number in 1..=3 {
+        fleet.run(&format!("network create --driver overlay --subnet 10.9.{number}.0/24 net{number}"));
+    }
+    fleet.run("service create -q --name web --network net1 --network net2 --network net3 roadstead/hello");
+    fleet.wait_for_output("status", "network net3: its range 10.9.3.0/24 overlaps 10.9.3.0/25");
+    assert_eq!(fleet.refused(&["status"]).1.matches("overlaps").count(), 1);
+}
+
+#[test]
 fn a_firewall_that_cannot_be_changed_is_named_and_the_others_are_passed() {
     let host = itest::host::Host::new("walled");
     let dir = scratch();

@@ -27,7 +27,7 @@ use super::entry::{
 use super::underlay::ROUTE_PREFIX;
 
 /// Who made a route or a rule.
-pub(super) const OURS: RouteProtocol = RouteProtocol::Other(82);
+pub(crate) const OURS: RouteProtocol = RouteProtocol::Other(82);
 /// Routes to tasks of this host have a smaller one: where a task is counts more than where it is said to be.
 const METRIC: u32 = 20;
 /// Rules are looked at in this order; ours are neighbours, so that nobody else's are between them.
