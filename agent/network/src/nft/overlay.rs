@@ -8,12 +8,13 @@
 //! chain spoofed    { iifname "rv*" fib saddr . iif oif missing drop
 //!                    iifname "rv*" ip daddr 127.0.0.0/8 drop
 //!                    iifname "rsvx*" ip daddr 127.0.0.0/8 drop
+//!                    iifname != "rsvx*" accept
 //!                    iifname "rsvx*" ip saddr @encrypted4 drop
 //!                    iifname "rsvx*" ip daddr @encrypted4 drop }
 //! chain through    { iifname "rsvx*" ct state new ip saddr != @overlays4 ct mark set ether saddr map @nodes
 //!                    iifname != "rsvx*" ct mark & 0xff000000 == 0x52000000 meta mark set ct mark }
 //! chain gone       { ip daddr @asleep4 ip saddr . ip daddr @pairs4 add @wanted4 { ip daddr } drop
-//!                    ip daddr @overlays4 fib daddr type != local fib daddr oif missing reject with tcp reset }
+//!                    ip daddr @overlays4 fib daddr oif missing fib daddr type != local reject with tcp reset }
 //! chain tasks-in   { iifname "rsvx*" ip saddr 169.254.0.0/16 meta l4proto tcp accept
 //!                    iifname "rv*" tcp dport @control reject with tcp reset
 //!                    iifname "rsvx*" tcp dport @control reject with tcp reset
@@ -113,6 +114,9 @@ pub(super) fn write(batch: &mut Batch) {
     }
     add("tasks-in", rule().interface(In, Equal, TASK).protocol(17).port_in(Set::DataPort).drop());
     add("tasks-in", rule().interface_in(In, Equal, Set::Bridges).protocol(17).port_in(Set::DataPort).drop());
+    underlay::write(&mut add);
+    // The rest of this chain concerns only packets that come out of VXLAN.
+    add("spoofed", rule().interface(In, NotEqual, VXLAN).accept());
     for family in Family::BOTH {
         let encrypted = of(family, Set::Encrypted4, Set::Encrypted6);
         let plain = |way| rule().interface(way, Equal, VXLAN);
@@ -130,12 +134,12 @@ pub(super) fn write(batch: &mut Batch) {
             neighbour.destination_address(family).add_to(of(family, Set::Wanted4, Set::Wanted6)).drop(),
         );
         let gone = rule().address_in(Destination, Equal, family, ours);
-        add("gone", gone.destination(NotEqual, Route::Local).leads_nowhere().reset());
+        add("gone", gone.leads_nowhere().destination(NotEqual, Route::Local).reset());
     }
     add("through", marked(rule().interface(In, NotEqual, VXLAN)).mark_as_connection());
     // The packet that carries this one must not follow its rule.
     add("unmarked", rule().interface(Out, Equal, VXLAN).marked(NODE_MARK, MARK_MASK).mark(0));
-    underlay::write(&mut add);
+
     forward(&mut add);
     masquerade(&mut add);
 }
