@@ -25,14 +25,11 @@ mod volume;
 
 pub use self::push::credentials;
 
-use std::pin::Pin;
-
 use agent_engine::Engine;
-use futures::Stream;
-use proto::v1;
 use proto::v1::node_control_server::NodeControl;
+use proto::{Reply, Responses, Streaming, v1};
 use tokio::sync::watch;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
 use self::reach::Reach;
@@ -43,9 +40,6 @@ use crate::telemetry::{record_failure, request_span};
 
 /// Messages that may wait for a slow client before the source is paused.
 const STREAM_QUEUE: usize = 16;
-
-/// A stream of answers.
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The service. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -69,7 +63,7 @@ async fn traced<Q, A>(
     name: &'static str,
     request: Request<Q>,
     answer: impl AsyncFnOnce(Q) -> Result<A, Status>,
-) -> Result<Response<A>, Status> {
+) -> Reply<A> {
     let span = request_span(name, request.metadata());
     let answer = answer(request.into_inner()).instrument(span.clone()).await;
     answer.inspect_err(|status| record_failure(&span, status.message())).map(Response::new)
@@ -77,70 +71,54 @@ async fn traced<Q, A>(
 
 #[tonic::async_trait]
 impl NodeControl for Api {
-    async fn get_node(
-        &self,
-        request: Request<v1::GetNodeRequest>,
-    ) -> Result<Response<v1::GetNodeResponse>, Status> {
+    async fn get_node(&self, request: Request<v1::GetNodeRequest>) -> Reply<v1::GetNodeResponse> {
         traced("GetNode", request, async |_| Ok(node::get(self))).await
     }
 
-    async fn get_info(
-        &self,
-        request: Request<v1::GetInfoRequest>,
-    ) -> Result<Response<v1::GetInfoResponse>, Status> {
+    async fn get_info(&self, request: Request<v1::GetInfoRequest>) -> Reply<v1::GetInfoResponse> {
         traced("GetInfo", request, async |_| info::get(self).await).await
     }
 
-    async fn shutdown(
-        &self,
-        request: Request<v1::ShutdownRequest>,
-    ) -> Result<Response<v1::ShutdownResponse>, Status> {
+    async fn shutdown(&self, request: Request<v1::ShutdownRequest>) -> Reply<v1::ShutdownResponse> {
         traced("Shutdown", request, async |request| Ok(node::shutdown(self, request))).await
     }
-
-    type PullImageStream = Answers<v1::PullImageResponse>;
 
     async fn pull_image(
         &self,
         request: Request<v1::PullImageRequest>,
-    ) -> Result<Response<Self::PullImageStream>, Status> {
+    ) -> Reply<Responses<v1::PullImageResponse>> {
         traced("PullImage", request, async |request| image::pull(self, &request)).await
     }
 
-    async fn list_images(
-        &self,
-        request: Request<v1::ListImagesRequest>,
-    ) -> Result<Response<v1::ListImagesResponse>, Status> {
+    async fn list_images(&self, request: Request<v1::ListImagesRequest>) -> Reply<v1::ListImagesResponse> {
         traced("ListImages", request, async |request| image::list(self, request).await).await
     }
 
     async fn resolve_image(
         &self,
         request: Request<v1::ResolveImageRequest>,
-    ) -> Result<Response<v1::ResolveImageResponse>, Status> {
+    ) -> Reply<v1::ResolveImageResponse> {
         traced("ResolveImage", request, async |request| image::resolve(self, &request).await).await
     }
 
     async fn create_container(
         &self,
         request: Request<v1::CreateContainerRequest>,
-    ) -> Result<Response<v1::CreateContainerResponse>, Status> {
+    ) -> Reply<v1::CreateContainerResponse> {
         traced("CreateContainer", request, async |request| container::create(self, request).await).await
     }
 
     async fn start_container(
         &self,
         request: Request<v1::StartContainerRequest>,
-    ) -> Result<Response<v1::StartContainerResponse>, Status> {
+    ) -> Reply<v1::StartContainerResponse> {
         traced("StartContainer", request, async |request| container::start(self, &request).await).await
     }
-
-    type AttachContainerStream = Answers<v1::AttachContainerResponse>;
 
     async fn attach_container(
         &self,
         request: Request<Streaming<v1::AttachContainerRequest>>,
-    ) -> Result<Response<Self::AttachContainerStream>, Status> {
+    ) -> Reply<Responses<v1::AttachContainerResponse>> {
         let is_local = attach::is_local(&request);
         let reach = Reach::of(&request);
         traced("AttachContainer", request, async |requests| {
@@ -152,114 +130,112 @@ impl NodeControl for Api {
     async fn wait_container(
         &self,
         request: Request<v1::WaitContainerRequest>,
-    ) -> Result<Response<v1::WaitContainerResponse>, Status> {
+    ) -> Reply<v1::WaitContainerResponse> {
         traced("WaitContainer", request, async |request| container::wait(self, &request).await).await
     }
 
     async fn kill_container(
         &self,
         request: Request<v1::KillContainerRequest>,
-    ) -> Result<Response<v1::KillContainerResponse>, Status> {
+    ) -> Reply<v1::KillContainerResponse> {
         traced("KillContainer", request, async |request| control::kill(self, &request).await).await
     }
 
     async fn stop_container(
         &self,
         request: Request<v1::StopContainerRequest>,
-    ) -> Result<Response<v1::StopContainerResponse>, Status> {
+    ) -> Reply<v1::StopContainerResponse> {
         traced("StopContainer", request, async |request| control::stop(self, &request).await).await
     }
 
     async fn remove_container(
         &self,
         request: Request<v1::RemoveContainerRequest>,
-    ) -> Result<Response<v1::RemoveContainerResponse>, Status> {
+    ) -> Reply<v1::RemoveContainerResponse> {
         traced("RemoveContainer", request, async |request| control::remove(self, &request).await).await
     }
 
     async fn list_containers(
         &self,
         request: Request<v1::ListContainersRequest>,
-    ) -> Result<Response<v1::ListContainersResponse>, Status> {
+    ) -> Reply<v1::ListContainersResponse> {
         traced("ListContainers", request, async |request| list::list(self, request).await).await
     }
 
     async fn container_usage(
         &self,
         request: Request<v1::ContainerUsageRequest>,
-    ) -> Result<Response<v1::ContainerUsageResponse>, Status> {
+    ) -> Reply<v1::ContainerUsageResponse> {
         traced("ContainerUsage", request, async |request| usage::one(self, &request).await).await
     }
 
     async fn list_container_usage(
         &self,
         request: Request<v1::ListContainerUsageRequest>,
-    ) -> Result<Response<v1::ListContainerUsageResponse>, Status> {
+    ) -> Reply<v1::ListContainerUsageResponse> {
         traced("ListContainerUsage", request, async |request| usage::list(self, &request).await).await
     }
 
     async fn restart_container(
         &self,
         request: Request<v1::RestartContainerRequest>,
-    ) -> Result<Response<v1::RestartContainerResponse>, Status> {
+    ) -> Reply<v1::RestartContainerResponse> {
         traced("RestartContainer", request, async |request| control::restart(self, &request).await).await
     }
 
     async fn pause_container(
         &self,
         request: Request<v1::PauseContainerRequest>,
-    ) -> Result<Response<v1::PauseContainerResponse>, Status> {
+    ) -> Reply<v1::PauseContainerResponse> {
         traced("PauseContainer", request, async |request| control::pause(self, &request).await).await
     }
 
     async fn unpause_container(
         &self,
         request: Request<v1::UnpauseContainerRequest>,
-    ) -> Result<Response<v1::UnpauseContainerResponse>, Status> {
+    ) -> Reply<v1::UnpauseContainerResponse> {
         traced("UnpauseContainer", request, async |request| control::unpause(self, &request).await).await
     }
 
     async fn rename_container(
         &self,
         request: Request<v1::RenameContainerRequest>,
-    ) -> Result<Response<v1::RenameContainerResponse>, Status> {
+    ) -> Reply<v1::RenameContainerResponse> {
         traced("RenameContainer", request, async |request| control::rename(self, &request).await).await
     }
 
     async fn update_container(
         &self,
         request: Request<v1::UpdateContainerRequest>,
-    ) -> Result<Response<v1::UpdateContainerResponse>, Status> {
+    ) -> Reply<v1::UpdateContainerResponse> {
         traced("UpdateContainer", request, async |request| control::update(self, request).await).await
     }
 
     async fn prune_containers(
         &self,
         request: Request<v1::PruneContainersRequest>,
-    ) -> Result<Response<v1::PruneContainersResponse>, Status> {
+    ) -> Reply<v1::PruneContainersResponse> {
         traced("PruneContainers", request, async |request| control::prune(self, request).await).await
     }
 
     async fn inspect_container(
         &self,
         request: Request<v1::InspectContainerRequest>,
-    ) -> Result<Response<v1::InspectContainerResponse>, Status> {
+    ) -> Reply<v1::InspectContainerResponse> {
         traced("InspectContainer", request, async |request| inspect::inspect(self, &request).await).await
     }
 
     async fn top_container(
         &self,
         request: Request<v1::TopContainerRequest>,
-    ) -> Result<Response<v1::TopContainerResponse>, Status> {
+    ) -> Reply<v1::TopContainerResponse> {
         traced("TopContainer", request, async |request| inspect::top(self, &request).await).await
     }
-
-    type ContainerLogsStream = Answers<v1::ContainerLogsResponse>;
 
     async fn container_logs(
         &self,
         request: Request<v1::ContainerLogsRequest>,
-    ) -> Result<Response<Self::ContainerLogsStream>, Status> {
+    ) -> Reply<Responses<v1::ContainerLogsResponse>> {
         traced("ContainerLogs", request, async |request| log::read(self, &request)).await
     }
 }

@@ -4,9 +4,7 @@
 
 use std::sync::Arc;
 
-use proto::v1::node_link_server::NodeLinkServer;
-use proto::v1::peer_server::PeerServer;
-use proto::v1::transfer_server::TransferServer;
+use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -84,15 +82,15 @@ impl Cluster {
         if let Some(sharing) = self.config.sharing() {
             self.neighbours.join(current.clone());
             let share = Share::new(images.clone(), channels, sharing.streams, sharing.rate);
-            services = services.add_service(PeerServer::new(share));
+            services = v1::peer_server::service(share).add_to(services);
         }
         self.api.volumes.join(current.clone());
-        services = services.add_service(TransferServer::new(self.api.volumes.clone()));
-        services = services.add_service(NodeLinkServer::new(LinkApi(self.link.clone())));
+        services = v1::transfer_server::service(self.api.volumes.clone()).add_to(services);
+        services = v1::node_link_server::service(LinkApi(self.link.clone())).add_to(services);
         self.fabric.set_api(self.config.listen);
         let told = Arc::new(Notify::new());
         let floating = Floating::default();
-        services = services.add_service(floating.service(current.clone()));
+        services = floating.service(current.clone()).add_to(services);
         let duties = Duties {
             tasks: self.tasks,
             fabric: Some(self.fabric.clone()),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use agent_engine::image::SettingsError;
 use agent_engine::network::host_network;
 use agent_engine::{Engine, EngineConfig, EngineError};
-use proto::v1::local_cluster_server::LocalClusterServer;
+use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
@@ -286,7 +286,7 @@ async fn serve(
     parts.spawn(done(docker.serve(engine.clone(), api.builder.clone(), stop.clone())));
     let unix_stop = stop.clone();
     // Only here: no caller over TLS takes a node out of its cluster.
-    let services = server::services(&api).add_service(LocalClusterServer::new(swarm));
+    let services = v1::local_cluster_server::service(swarm).add_to(server::services(&api));
     parts.spawn(async move { Ok(server::serve_unix(listener, services, unix_stop).await?) });
     info!(socket = %socket.display(), version = env!("CARGO_PKG_VERSION"), "ready");
     crate::systemd::ready();

@@ -16,7 +16,6 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tracing::debug;
 
@@ -103,7 +102,7 @@ impl Membership {
         within(client.leave_networks(request)).await.map(drop)
     }
 
-    async fn client(&self) -> Result<MembershipClient<Channel>, String> {
+    async fn client(&self) -> Result<MembershipClient, String> {
         self.store.connect().await.map(MembershipClient::new)
     }
 }

@@ -5,27 +5,13 @@
 mod access;
 
 use std::fmt::Display;
-use std::fs;
-use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
-use proto::v1::builds_server::BuildsServer;
-use proto::v1::container_files_server::ContainerFilesServer;
-use proto::v1::container_ports_server::ContainerPortsServer;
-use proto::v1::events_server::EventsServer;
-use proto::v1::exec_server::ExecServer;
-use proto::v1::image_trust_server::ImageTrustServer;
-use proto::v1::images_server::ImagesServer;
-use proto::v1::networks_server::NetworksServer;
-use proto::v1::node_backups_server::NodeBackupsServer;
-use proto::v1::node_control_server::NodeControlServer;
-use proto::v1::registries_server::RegistriesServer;
-use proto::v1::task_logs_server::TaskLogsServer;
-use proto::v1::volume_data_server::VolumeDataServer;
-use proto::v1::volumes_server::VolumesServer;
+use proto::v1;
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -108,22 +94,25 @@ fn remove_dead(path: &Path) -> io::Result<()> {
 
 /// All services of a node.
 pub fn services(api: &Api) -> Routes {
-    api.builder
-        .routes()
-        .add_service(NodeControlServer::new(api.clone()))
-        .add_service(EventsServer::new(api.clone()))
-        .add_service(TaskLogsServer::new(api.clone()))
-        .add_service(ExecServer::new(api.clone()))
-        .add_service(ContainerFilesServer::new(api.clone()))
-        .add_service(ContainerPortsServer::new(api.clone()))
-        .add_service(RegistriesServer::new(api.clone()))
-        .add_service(VolumesServer::new(api.clone()))
-        .add_service(VolumeDataServer::new(api.volumes.clone()))
-        .add_service(NodeBackupsServer::new(api.volumes.clone()).max_decoding_message_size(64 << 20))
-        .add_service(NetworksServer::new(api.clone()))
-        .add_service(ImagesServer::new(api.clone()))
-        .add_service(ImageTrustServer::new(api.clone()))
-        .add_service(BuildsServer::new(api.clone()))
+    proto::routes(
+        proto::reflection::add_to(api.builder.routes(), v1::Daemon::Agent),
+        [
+            v1::node_control_server::service(api.clone()),
+            v1::events_server::service(api.clone()),
+            v1::task_logs_server::service(api.clone()),
+            v1::exec_server::service(api.clone()),
+            v1::container_files_server::service(api.clone()),
+            v1::container_ports_server::service(api.clone()),
+            v1::registries_server::service(api.clone()),
+            v1::volumes_server::service(api.clone()),
+            v1::volume_data_server::service(api.volumes.clone()),
+            v1::node_backups_server::service(api.volumes.clone()).max_decoding_message_size(64 << 20),
+            v1::networks_server::service(api.clone()),
+            v1::images_server::service(api.clone()),
+            v1::image_trust_server::service(api.clone()),
+            v1::builds_server::service(api.clone()),
+        ],
+    )
 }
 
 /// Serves whoever may open the socket, until `stop`.

@@ -50,15 +50,13 @@ pub(crate) use self::steer::SteerApi;
 pub(crate) use self::swarm::SwarmApi;
 pub(crate) use self::trust::TrustApi;
 pub(crate) use self::user::UsersApi;
-use proto::v1::{self, control_server::Control};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+
+use proto::v1::control_server::Control;
+use proto::{Reply, Responses, v1};
+use tonic::{Request, Response};
 
 use crate::caller::Caller;
 use crate::context::Context;
-
-/// Answers of a stream; bounded, so a slow reader slows only its own stream.
-type Answers<T> = ReceiverStream<Result<T, Status>>;
 
 /// A shorter prefix is too likely to be the name of an object that is gone, such as `db` or `n1`.
 const MIN_ID_PREFIX: usize = 6;
@@ -88,21 +86,14 @@ impl ControlApi {
 
 #[tonic::async_trait]
 impl Control for ControlApi {
-    type WatchServiceStream = Answers<v1::WatchServiceResponse>;
-    type WatchEventsStream = Answers<v1::WatchEventsResponse>;
-    type ServiceLogsStream = log::Lines;
-
-    async fn get_cluster(
-        &self,
-        _: Request<v1::GetClusterRequest>,
-    ) -> Result<Response<v1::GetClusterResponse>, Status> {
+    async fn get_cluster(&self, _: Request<v1::GetClusterRequest>) -> Reply<v1::GetClusterResponse> {
         Ok(Response::new(cluster::get(&self.context)))
     }
 
     async fn create_join_token(
         &self,
         request: Request<v1::CreateJoinTokenRequest>,
-    ) -> Result<Response<v1::CreateJoinTokenResponse>, Status> {
+    ) -> Reply<v1::CreateJoinTokenResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(token::create(&self.context, &caller, request.into_inner()).await?))
     }
@@ -110,7 +101,7 @@ impl Control for ControlApi {
     async fn create_service(
         &self,
         request: Request<v1::CreateServiceRequest>,
-    ) -> Result<Response<v1::CreateServiceResponse>, Status> {
+    ) -> Reply<v1::CreateServiceResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(service::create(&self.context, &caller, request.into_inner()).await?))
     }
@@ -118,7 +109,7 @@ impl Control for ControlApi {
     async fn update_service(
         &self,
         request: Request<v1::UpdateServiceRequest>,
-    ) -> Result<Response<v1::UpdateServiceResponse>, Status> {
+    ) -> Reply<v1::UpdateServiceResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(service::update(&self.context, &caller, request.into_inner()).await?))
     }
@@ -126,15 +117,12 @@ impl Control for ControlApi {
     async fn remove_service(
         &self,
         request: Request<v1::RemoveServiceRequest>,
-    ) -> Result<Response<v1::RemoveServiceResponse>, Status> {
+    ) -> Reply<v1::RemoveServiceResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(service::remove(&self.context, &caller, &request.into_inner()).await?))
     }
 
-    async fn get_service(
-        &self,
-        request: Request<v1::GetServiceRequest>,
-    ) -> Result<Response<v1::GetServiceResponse>, Status> {
+    async fn get_service(&self, request: Request<v1::GetServiceRequest>) -> Reply<v1::GetServiceResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(service::get(&self.context, &caller, &request.into_inner())?))
     }
@@ -142,14 +130,14 @@ impl Control for ControlApi {
     async fn list_services(
         &self,
         request: Request<v1::ListServicesRequest>,
-    ) -> Result<Response<v1::ListServicesResponse>, Status> {
+    ) -> Reply<v1::ListServicesResponse> {
         Ok(Response::new(service::list(&self.context, &Caller::of(request.extensions())?)))
     }
 
     async fn watch_service(
         &self,
         request: Request<v1::WatchServiceRequest>,
-    ) -> Result<Response<Self::WatchServiceStream>, Status> {
+    ) -> Reply<Responses<v1::WatchServiceResponse>> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(watch::open(&self.context, &caller, &request.into_inner())?))
     }
@@ -157,14 +145,14 @@ impl Control for ControlApi {
     async fn watch_events(
         &self,
         request: Request<v1::WatchEventsRequest>,
-    ) -> Result<Response<Self::WatchEventsStream>, Status> {
+    ) -> Reply<Responses<v1::WatchEventsResponse>> {
         Ok(Response::new(event::open(&self.context, request.into_inner())))
     }
 
     async fn service_logs(
         &self,
         request: Request<v1::ServiceLogsRequest>,
-    ) -> Result<Response<Self::ServiceLogsStream>, Status> {
+    ) -> Reply<Responses<v1::ServiceLogsResponse>> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(log::open(&self.context, caller, request.into_inner()).await?))
     }
@@ -172,7 +160,7 @@ impl Control for ControlApi {
     async fn create_network(
         &self,
         request: Request<v1::CreateNetworkRequest>,
-    ) -> Result<Response<v1::CreateNetworkResponse>, Status> {
+    ) -> Reply<v1::CreateNetworkResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(network::create(&self.context, &caller, request.into_inner()).await?))
     }
@@ -180,36 +168,27 @@ impl Control for ControlApi {
     async fn list_networks(
         &self,
         request: Request<v1::ListNetworksRequest>,
-    ) -> Result<Response<v1::ListNetworksResponse>, Status> {
+    ) -> Reply<v1::ListNetworksResponse> {
         Ok(Response::new(network::list(&self.context, &request.into_inner())))
     }
 
-    async fn get_network(
-        &self,
-        request: Request<v1::GetNetworkRequest>,
-    ) -> Result<Response<v1::GetNetworkResponse>, Status> {
+    async fn get_network(&self, request: Request<v1::GetNetworkRequest>) -> Reply<v1::GetNetworkResponse> {
         Ok(Response::new(network::get(&self.context, &request.into_inner())?))
     }
 
     async fn remove_network(
         &self,
         request: Request<v1::RemoveNetworkRequest>,
-    ) -> Result<Response<v1::RemoveNetworkResponse>, Status> {
+    ) -> Reply<v1::RemoveNetworkResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(network::remove(&self.context, &caller, &request.into_inner()).await?))
     }
 
-    async fn list_tasks(
-        &self,
-        request: Request<v1::ListTasksRequest>,
-    ) -> Result<Response<v1::ListTasksResponse>, Status> {
+    async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Reply<v1::ListTasksResponse> {
         Ok(Response::new(task::list(&self.context, &request.into_inner())?))
     }
 
-    async fn list_nodes(
-        &self,
-        request: Request<v1::ListNodesRequest>,
-    ) -> Result<Response<v1::ListNodesResponse>, Status> {
+    async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> Reply<v1::ListNodesResponse> {
         Ok(Response::new(node::list(&self.context, &request.get_ref().constraints)))
     }
 }

@@ -34,13 +34,15 @@ mod volumes;
 
 use std::sync::Arc;
 
-use proto::v1::{self, dispatch_server::Dispatch, membership_server::Membership};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use proto::v1::dispatch_server::Dispatch;
+use proto::v1::membership_server::Membership;
+use proto::{Reply, Responses, Streaming, v1};
+use tonic::{Request, Response};
 
-pub(crate) use self::catalog::CatalogApi;
 use self::registry::Sessions;
 use crate::context::{Context, known_node};
+
+pub(crate) use self::catalog::CatalogApi;
 
 /// Serves the Dispatch service.
 #[derive(Clone, Debug)]
@@ -58,12 +60,10 @@ impl DispatchApi {
 
 #[tonic::async_trait]
 impl Dispatch for DispatchApi {
-    type SessionStream = ReceiverStream<Result<v1::SessionResponse, Status>>;
-
     async fn session(
         &self,
         request: Request<Streaming<v1::SessionRequest>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
+    ) -> Reply<Responses<v1::SessionResponse>> {
         let node = known_node(&self.context, request.extensions())?;
         let answers = session::open(&self.context, &self.sessions, node, request)?;
         Ok(Response::new(answers))
@@ -72,10 +72,7 @@ impl Dispatch for DispatchApi {
 
 #[tonic::async_trait]
 impl Membership for DispatchApi {
-    async fn join_network(
-        &self,
-        request: Request<v1::JoinNetworkRequest>,
-    ) -> Result<Response<v1::JoinNetworkResponse>, Status> {
+    async fn join_network(&self, request: Request<v1::JoinNetworkRequest>) -> Reply<v1::JoinNetworkResponse> {
         let node = known_node(&self.context, request.extensions())?;
         Ok(Response::new(container::attach(&self.context, node, request.into_inner()).await?))
     }
@@ -83,7 +80,7 @@ impl Membership for DispatchApi {
     async fn leave_networks(
         &self,
         request: Request<v1::LeaveNetworksRequest>,
-    ) -> Result<Response<v1::LeaveNetworksResponse>, Status> {
+    ) -> Reply<v1::LeaveNetworksResponse> {
         let node = known_node(&self.context, request.extensions())?;
         Ok(Response::new(container::detach(&self.context, node, request.into_inner()).await?))
     }

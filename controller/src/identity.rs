@@ -10,8 +10,9 @@ pub mod join;
 use std::time::SystemTime;
 
 use controller_core::{Command, Event, NodeId};
-use proto::v1::{self, identity_server::Identity};
-use tonic::{Request, Response, Status};
+use proto::v1::identity_server::Identity;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use crate::ca::{PeerName, Role, VerifiedRequest, hash_secret};
 use crate::clock::clock;
@@ -38,11 +39,11 @@ impl IdentityApi {
 
 #[tonic::async_trait]
 impl Identity for IdentityApi {
-    async fn issue(&self, request: Request<v1::IssueRequest>) -> Result<Response<v1::IssueResponse>, Status> {
+    async fn issue(&self, request: Request<v1::IssueRequest>) -> Reply<v1::IssueResponse> {
         Ok(Response::new(issue(&self.context, request.into_inner()).await?))
     }
 
-    async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::RenewResponse>, Status> {
+    async fn renew(&self, request: Request<v1::RenewRequest>) -> Reply<v1::RenewResponse> {
         let node = known_node(&self.context, request.extensions())?;
         Ok(Response::new(renew(&self.context, node, &request.into_inner())?))
     }

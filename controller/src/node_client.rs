@@ -173,7 +173,7 @@ impl NodeClients {
     ///
     /// # Errors
     /// When the node has no usable address.
-    pub fn node(&self, node: &Destination) -> Result<NodeControlClient<Channel>, DialError> {
+    pub fn node(&self, node: &Destination) -> Result<NodeControlClient, DialError> {
         self.channel(node).map(NodeControlClient::new)
     }
 

@@ -6,7 +6,6 @@ mod caller;
 mod dashboard;
 mod forward;
 mod lead;
-mod permission;
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -14,29 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use controller_core::NetworkPools;
-use proto::v1::backups_server::BackupsServer;
-use proto::v1::catalog_server::CatalogServer;
-use proto::v1::cluster_registry_server::ClusterRegistryServer;
-use proto::v1::cluster_volumes_server::ClusterVolumesServer;
-use proto::v1::control_server::ControlServer;
-use proto::v1::controller_entry_server::ControllerEntryServer;
-use proto::v1::controllers_server::ControllersServer;
-use proto::v1::dispatch_server::DispatchServer;
-use proto::v1::identity_server::IdentityServer;
-use proto::v1::key_lock_server::KeyLockServer;
-use proto::v1::load_server::LoadServer;
-use proto::v1::membership_server::MembershipServer;
-use proto::v1::node_entry_server::NodeEntryServer;
-use proto::v1::raft_server::RaftServer;
-use proto::v1::roots_server::RootsServer;
-use proto::v1::routes_server::RoutesServer;
-use proto::v1::secrets_server::SecretsServer;
-use proto::v1::stacks_server::StacksServer;
-use proto::v1::steer_server::SteerServer;
-use proto::v1::swarm_server::SwarmServer;
-use proto::v1::trust_server::TrustServer;
-use proto::v1::users_server::UsersServer;
-use proto::v1::volume_reports_server::VolumeReportsServer;
+use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -45,7 +22,6 @@ use tonic::transport::Server;
 
 use self::access::AccessLayer;
 use self::caller::CallerLayer;
-pub use self::dashboard::DashboardListener;
 use self::dashboard::LoginApi;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
@@ -67,6 +43,8 @@ use crate::steering::Steering;
 use crate::store::Store;
 use crate::tls::{self, Limits, OwnCertificate, TlsError};
 use crate::usage::Usage;
+
+pub use self::dashboard::DashboardListener;
 
 /// How long another controller may take to take over the leadership.
 const HAND_OVER: Duration = Duration::from_secs(3);
@@ -246,32 +224,39 @@ pub async fn serve(
 /// All gRPC services. `access.rs` says who may call them.
 fn routes(context: Context) -> Routes {
     let agents = DispatchApi::new(context.clone());
-    let routes = crate::api::usage::add_to(Routes::default(), &context);
+    let routes = crate::api::usage::add_to(
+        proto::reflection::add_to(Routes::default(), v1::Daemon::Controller),
+        &context,
+    );
     let routes = crate::api::observe::add_to(routes, &context);
-    crate::api::FloatingApi::add_to(routes, context.clone())
-        .add_service(ControlServer::new(ControlApi::new(context.clone())))
-        .add_service(SteerServer::new(SteerApi::new(context.clone())))
-        .add_service(StacksServer::new(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX))
-        .add_service(DispatchServer::new(agents.clone()).max_decoding_message_size(REPORT_MAX))
-        .add_service(LoadServer::new(agents.clone()))
-        .add_service(VolumeReportsServer::new(agents.clone()))
-        .add_service(BackupsServer::new(crate::api::BackupsApi(context.clone())))
-        .add_service(ClusterVolumesServer::new(ClusterVolumesApi(context.clone())))
-        .add_service(CatalogServer::new(CatalogApi(context.clone())).max_decoding_message_size(REPORT_MAX))
-        .add_service(ClusterRegistryServer::new(RegistryApi(context.clone())))
-        .add_service(TrustServer::new(TrustApi(context.clone())))
-        .add_service(MembershipServer::new(agents))
-        .add_service(ControllersServer::new(ControllersApi::new(context.clone())))
-        .add_service(ControllerEntryServer::new(EntryApi::new(context.clone())))
-        .add_service(RaftServer::new(RaftApi::new(context.clone())).max_decoding_message_size(RAFT_MAX))
-        .add_service(KeyLockServer::new(KeyLockApi::new(context.clone())))
-        .add_service(RootsServer::new(RootsApi::new(context.clone())))
-        .add_service(RoutesServer::new(RoutesApi::new(context.clone())))
-        .add_service(SwarmServer::new(SwarmApi(context.clone())))
-        .add_service(NodeEntryServer::new(NodeEntryApi(context.clone())))
-        .add_service(UsersServer::new(UsersApi::new(context.clone())))
-        .add_service(SecretsServer::new(SecretsApi::new(context.clone())))
-        .add_service(IdentityServer::new(IdentityApi::new(context)))
+    proto::routes(
+        crate::api::FloatingApi::add_to(routes, context.clone()),
+        [
+            v1::control_server::service(ControlApi::new(context.clone())),
+            v1::steer_server::service(SteerApi::new(context.clone())),
+            v1::stacks_server::service(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX),
+            v1::dispatch_server::service(agents.clone()).max_decoding_message_size(REPORT_MAX),
+            v1::load_server::service(agents.clone()),
+            v1::volume_reports_server::service(agents.clone()),
+            v1::backups_server::service(crate::api::BackupsApi(context.clone())),
+            v1::cluster_volumes_server::service(ClusterVolumesApi(context.clone())),
+            v1::catalog_server::service(CatalogApi(context.clone())).max_decoding_message_size(REPORT_MAX),
+            v1::cluster_registry_server::service(RegistryApi(context.clone())),
+            v1::trust_server::service(TrustApi(context.clone())),
+            v1::membership_server::service(agents),
+            v1::controllers_server::service(ControllersApi::new(context.clone())),
+            v1::controller_entry_server::service(EntryApi::new(context.clone())),
+            v1::raft_server::service(RaftApi::new(context.clone())).max_decoding_message_size(RAFT_MAX),
+            v1::key_lock_server::service(KeyLockApi::new(context.clone())),
+            v1::roots_server::service(RootsApi::new(context.clone())),
+            v1::routes_server::service(RoutesApi::new(context.clone())),
+            v1::swarm_server::service(SwarmApi(context.clone())),
+            v1::node_entry_server::service(NodeEntryApi(context.clone())),
+            v1::users_server::service(UsersApi::new(context.clone())),
+            v1::secrets_server::service(SecretsApi::new(context.clone())),
+            v1::identity_server::service(IdentityApi::new(context)),
+        ],
+    )
 }
 
 /// Hands the leadership over, if this controller has it and somebody can take it, and waits until that is known.

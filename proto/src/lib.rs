@@ -1,11 +1,16 @@
-//! The wire types (`prost`) and gRPC services (`tonic`, `tonic_prost`) of
-//! Roadstead, generated from the `.proto` files beside this crate. Those files
-//! are the documentation of each interface; written by hand is only that passwords do not
-//! print, and in `spec/` the conversions to and from [`container_spec`], which all three programs need.
+//! Roadstead's gRPC API, generated from the `.proto` files beside this crate: messages, clients and servers in [`v1`],
+//! and who may make each call in [`rules`]. The comments in those files are the API's documentation.
+//!
+//! `spec/` converts to and from [`container_spec`], which all three programs need.
 #![forbid(unsafe_code)]
 
 mod connectivity;
+pub mod reflection;
+pub mod rpc;
+pub mod rules;
 mod spec;
+
+pub use self::rpc::{Reply, Responses, Service, Streaming, routes};
 
 /// The label of a service that says from which sources `ctl deploy` built its image: `SOURCES@IMAGE_ID`.
 pub const BUILD_SOURCES_LABEL: &str = "roadstead.build-sources";

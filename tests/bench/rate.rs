@@ -13,7 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 #[derive(Debug)]
 pub(crate) struct Client {
     runtime: tokio::runtime::Runtime,
-    node: NodeControlClient<Channel>,
+    node: NodeControlClient,
     image: String,
 }
 
@@ -81,7 +81,7 @@ impl Client {
     }
 }
 
-async fn live(mut node: NodeControlClient<Channel>, image: String) -> Duration {
+async fn live(mut node: NodeControlClient, image: String) -> Duration {
     let begun = Instant::now();
     let spec = v1::ContainerSpec { image, command: vec!["true".into()], ..Default::default() };
     let request = v1::CreateContainerRequest {

@@ -78,23 +78,23 @@ struct Shared {
 pub(crate) struct Clients(Channel);
 
 impl Clients {
-    pub(crate) fn control(self) -> ControlClient<Channel> {
+    pub(crate) fn control(self) -> ControlClient {
         ControlClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    pub(crate) fn secrets(self) -> SecretsClient<Channel> {
+    pub(crate) fn secrets(self) -> SecretsClient {
         SecretsClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    pub(crate) fn swarm(self) -> SwarmClient<Channel> {
+    pub(crate) fn swarm(self) -> SwarmClient {
         SwarmClient::new(self.0)
     }
 
-    pub(crate) fn key_lock(self) -> KeyLockClient<Channel> {
+    pub(crate) fn key_lock(self) -> KeyLockClient {
         KeyLockClient::new(self.0)
     }
 
-    pub(crate) fn steer(self) -> SteerClient<Channel> {
+    pub(crate) fn steer(self) -> SteerClient {
         SteerClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 }

@@ -121,7 +121,7 @@ impl Registry {
         })
     }
 
-    fn catalog(&self) -> CatalogClient<Channel> {
+    fn catalog(&self) -> CatalogClient {
         CatalogClient::new(self.cluster.controller()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 }

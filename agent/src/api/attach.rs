@@ -3,17 +3,17 @@
 //! window sizes come up. A client that hangs up leaves the container alone, but for the input that was its own.
 
 use agent_engine::{Attachment, Engine};
-use proto::v1;
 use proto::v1::attach_container_request::Message;
+use proto::{Responses, Streaming, v1};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::UdsConnectInfo;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 use tracing::{Instrument, debug};
 
 use super::reach::Reach;
-use super::{Answers, Api, STREAM_QUEUE};
+use super::{Api, STREAM_QUEUE};
 use crate::{convert, error};
 
 /// The most output in one message.
@@ -58,7 +58,7 @@ pub(super) async fn attach(
     mut requests: Streaming<v1::AttachContainerRequest>,
     is_local: bool,
     reach: Reach,
-) -> Result<Answers<v1::AttachContainerResponse>, Status> {
+) -> Result<Responses<v1::AttachContainerResponse>, Status> {
     let open = match requests.message().await? {
         Some(v1::AttachContainerRequest { message: Some(Message::Open(open)) }) => open,
         _ => return Err(error::invalid_field("open", "the first message must name the container")),

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agent_engine::{Event, Listening};
-use proto::v1;
 use proto::v1::events_server::Events;
 use proto::v1::follow_events_response::Message;
+use proto::{Reply, Responses, v1};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::filter::Filters;
-use super::{Answers, Api, STREAM_QUEUE, traced};
+use super::{Api, STREAM_QUEUE, traced};
 
 const KEYS: [&str; 9] =
     ["container", "daemon", "event", "image", "label", "network", "scope", "type", "volume"];
@@ -36,12 +36,10 @@ const TYPES: [&str; 11] = [
 
 #[tonic::async_trait]
 impl Events for Api {
-    type FollowEventsStream = Answers<v1::FollowEventsResponse>;
-
     async fn follow_events(
         &self,
         request: Request<v1::FollowEventsRequest>,
-    ) -> Result<Response<Self::FollowEventsStream>, Status> {
+    ) -> Reply<Responses<v1::FollowEventsResponse>> {
         traced("FollowEvents", request, async |request| {
             let filters = Filters::new(request.filters, &KEYS)?;
             filters.check("type", &TYPES)?;
@@ -54,7 +52,7 @@ impl Events for Api {
                 let followed = follow(listening, &wanted, &sender);
                 tokio::select! { _ = followed => {}, () = stop.cancelled() => {}, () = sender.closed() => {} }
             });
-            Ok(Box::pin(ReceiverStream::new(receiver)) as Answers<_>)
+            Ok(Box::pin(ReceiverStream::new(receiver)) as Responses<_>)
         })
         .await
     }

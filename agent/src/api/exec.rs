@@ -3,19 +3,19 @@
 //! client was one of this host and so has ended.
 
 use agent_engine::{Attachment, Engine, ExecConfig};
-use proto::v1;
 use proto::v1::exec_server::Exec;
 use proto::v1::exec_session_request::Message as Up;
 use proto::v1::exec_session_response::Message as Down;
+use proto::{Reply, Responses, Streaming, v1};
 use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status};
 use tracing::{Instrument, debug};
 
 use super::attach::{self, Output, output_down};
 use super::reach::Reach;
-use super::{Answers, Api, STREAM_QUEUE, traced};
+use super::{Api, STREAM_QUEUE, traced};
 use crate::{convert, error};
 
 /// Signals have numbers from 1 to this.
@@ -23,29 +23,21 @@ const SIGNAL_MAX: i32 = 64;
 
 #[tonic::async_trait]
 impl Exec for Api {
-    type SessionStream = Answers<v1::ExecSessionResponse>;
-
     async fn session(
         &self,
         request: Request<Streaming<v1::ExecSessionRequest>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
+    ) -> Reply<Responses<v1::ExecSessionResponse>> {
         let is_local = attach::is_local(&request);
         let reach = Reach::of(&request);
         traced("ExecSession", request, async |requests| session(self, requests, is_local, reach).await).await
     }
 
-    async fn start(
-        &self,
-        request: Request<v1::StartExecRequest>,
-    ) -> Result<Response<v1::StartExecResponse>, Status> {
+    async fn start(&self, request: Request<v1::StartExecRequest>) -> Reply<v1::StartExecResponse> {
         let reach = Reach::of(&request);
         traced("StartExec", request, async |request| start(self, request, reach).await).await
     }
 
-    async fn kill(
-        &self,
-        request: Request<v1::KillExecRequest>,
-    ) -> Result<Response<v1::KillExecResponse>, Status> {
+    async fn kill(&self, request: Request<v1::KillExecRequest>) -> Reply<v1::KillExecResponse> {
         traced("KillExec", request, async |request| kill(self, &request).await).await
     }
 }
@@ -92,7 +84,7 @@ async fn session(
     mut requests: Streaming<v1::ExecSessionRequest>,
     is_local: bool,
     reach: Reach,
-) -> Result<Answers<v1::ExecSessionResponse>, Status> {
+) -> Result<Responses<v1::ExecSessionResponse>, Status> {
     let (id, attachment) = match requests.message().await?.and_then(|first| first.message) {
         Some(Up::Start(spec)) => {
             reach.check(&api.engine, &spec.container, spec.privileged)?;

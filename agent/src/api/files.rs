@@ -3,15 +3,15 @@
 use agent_engine::files::{Change, ChangeKind, Copied, CopyStep, FileInfo};
 use agent_engine::{CommitOptions, CopySteps};
 use futures::StreamExt;
-use proto::v1;
 use proto::v1::container_files_server::ContainerFiles;
+use proto::{Reply, Responses, Streaming, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status};
 use tracing::Instrument;
 
 use super::reach::Reach;
-use super::{Answers, Api, traced};
+use super::{Api, traced};
 use crate::error;
 
 /// Changes in one message.
@@ -22,10 +22,7 @@ const PIECES: usize = 4;
 
 #[tonic::async_trait]
 impl ContainerFiles for Api {
-    async fn stat_file(
-        &self,
-        request: Request<v1::StatFileRequest>,
-    ) -> Result<Response<v1::StatFileResponse>, Status> {
+    async fn stat_file(&self, request: Request<v1::StatFileRequest>) -> Reply<v1::StatFileResponse> {
         traced("StatFile", request, async |request| {
             let found = self.engine.stat_file(&request.container, request.path, request.follow).await;
             let found = found.map_err(|fault| error::engine(&fault))?;
@@ -34,12 +31,10 @@ impl ContainerFiles for Api {
         .await
     }
 
-    type ReadFilesStream = Answers<v1::ReadFilesResponse>;
-
     async fn read_files(
         &self,
         request: Request<v1::ReadFilesRequest>,
-    ) -> Result<Response<Self::ReadFilesStream>, Status> {
+    ) -> Reply<Responses<v1::ReadFilesResponse>> {
         let reach = Reach::of(&request);
         traced("ReadFiles", request, async |request| {
             reach.check(&self.engine, &request.container, false)?;
@@ -52,17 +47,15 @@ impl ContainerFiles for Api {
     async fn write_files(
         &self,
         request: Request<Streaming<v1::WriteFilesRequest>>,
-    ) -> Result<Response<v1::WriteFilesResponse>, Status> {
+    ) -> Reply<v1::WriteFilesResponse> {
         let reach = Reach::of(&request);
         traced("WriteFiles", request, async |requests| write(self, requests, reach).await).await
     }
 
-    type ExportContainerStream = Answers<v1::ReadFilesResponse>;
-
     async fn export_container(
         &self,
         request: Request<v1::ExportContainerRequest>,
-    ) -> Result<Response<Self::ExportContainerStream>, Status> {
+    ) -> Reply<Responses<v1::ReadFilesResponse>> {
         let reach = Reach::of(&request);
         traced("ExportContainer", request, async |request| {
             reach.check(&self.engine, &request.container, false)?;
@@ -71,18 +64,16 @@ impl ContainerFiles for Api {
         .await
     }
 
-    type ListChangesStream = Answers<v1::ListChangesResponse>;
-
     async fn list_changes(
         &self,
         request: Request<v1::ListChangesRequest>,
-    ) -> Result<Response<Self::ListChangesStream>, Status> {
+    ) -> Reply<Responses<v1::ListChangesResponse>> {
         traced("ListChanges", request, async |request| {
             let changes = self.engine.changes(&request.container).await;
             let changes = changes.map_err(|fault| error::engine(&fault))?;
             let messages = futures::stream::iter(changes.into_iter().map(change)).chunks(CHANGES);
             let messages = messages.map(|changes| Ok(v1::ListChangesResponse { changes }));
-            Ok(Box::pin(messages) as Self::ListChangesStream)
+            Ok(Box::pin(messages) as Responses<v1::ListChangesResponse>)
         })
         .await
     }
@@ -90,7 +81,7 @@ impl ContainerFiles for Api {
     async fn commit_container(
         &self,
         request: Request<v1::CommitContainerRequest>,
-    ) -> Result<Response<v1::CommitContainerResponse>, Status> {
+    ) -> Reply<v1::CommitContainerResponse> {
         traced("CommitContainer", request, async |request| {
             let options = CommitOptions {
                 image: Some(super::image::reference(&request.image)?),
@@ -109,7 +100,7 @@ impl ContainerFiles for Api {
 
 fn answers(
     steps: Result<CopySteps, agent_engine::EngineError>,
-) -> Result<Answers<v1::ReadFilesResponse>, Status> {
+) -> Result<Responses<v1::ReadFilesResponse>, Status> {
     let steps = ReceiverStream::new(steps.map_err(|fault| error::engine(&fault))?);
     Ok(Box::pin(steps.map(|step| step.map(message).map_err(|fault| error::engine(&fault)))))
 }

@@ -5,7 +5,7 @@ use agent_engine::image::{
     ImageFilter, ImageSummary, Images, LayerStep, Platform, PullError, PullOptions, PullProgress, Reference,
     VariantKind, VariantSummary,
 };
-use proto::v1;
+use proto::{Responses, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -13,7 +13,7 @@ use tracing::Instrument;
 
 use super::filter::Filters;
 use super::push::login;
-use super::{Answers, Api, STREAM_QUEUE};
+use super::{Api, STREAM_QUEUE};
 use crate::{error, hello};
 
 mod archive;
@@ -46,7 +46,7 @@ pub(super) fn platform(text: &str) -> Result<Option<Platform>, Status> {
 pub(super) fn pull(
     api: &Api,
     request: &v1::PullImageRequest,
-) -> Result<Answers<v1::PullImageResponse>, Status> {
+) -> Result<Responses<v1::PullImageResponse>, Status> {
     let all_tags = request.all_tags;
     let image = reference_or_repository(&request.image, all_tags)?;
     let options = PullOptions {

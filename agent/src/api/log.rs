@@ -4,16 +4,16 @@ use std::collections::HashMap;
 
 use agent_engine::{LogEntry, LogOptions};
 use futures::StreamExt;
-use proto::v1;
+use proto::{Responses, v1};
 use tonic::Status;
 
-use super::{Answers, Api};
+use super::Api;
 use crate::error;
 
 pub(super) fn read(
     api: &Api,
     request: &v1::ContainerLogsRequest,
-) -> Result<Answers<v1::ContainerLogsResponse>, Status> {
+) -> Result<Responses<v1::ContainerLogsResponse>, Status> {
     let since_ms = (request.since_ms > 0).then(|| request.since_ms.saturating_mul(1_000_000));
     let options = LogOptions {
         follow: request.follow,

@@ -2,10 +2,10 @@
 
 use agent_engine::PruneFilter;
 use agent_engine::network::spec::{Driver, NetworkInfo};
-use proto::v1;
 use proto::v1::networks_server::Networks;
+use proto::{Reply, v1};
 use regex::RegexBuilder;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use super::filter::Filters;
 use super::{Api, traced};
@@ -18,7 +18,7 @@ impl Networks for Api {
     async fn create_network(
         &self,
         request: Request<v1::CreateNetworkRequest>,
-    ) -> Result<Response<v1::CreateNetworkResponse>, Status> {
+    ) -> Reply<v1::CreateNetworkResponse> {
         traced("CreateNetwork", request, async |request| {
             let spec = convert::network::spec(request.spec.unwrap_or_default());
             let spec = spec.map_err(|fault| error::invalid(&fault))?;
@@ -31,7 +31,7 @@ impl Networks for Api {
     async fn list_networks(
         &self,
         request: Request<v1::ListNetworksRequest>,
-    ) -> Result<Response<v1::ListNetworksResponse>, Status> {
+    ) -> Reply<v1::ListNetworksResponse> {
         traced("ListNetworks", request, async |request| {
             let filters = Filters::new(request.filters, &KEYS)?;
             filters.check("dangling", &["true", "false", "1", "0"])?;
@@ -43,10 +43,7 @@ impl Networks for Api {
         .await
     }
 
-    async fn get_network(
-        &self,
-        request: Request<v1::GetNetworkRequest>,
-    ) -> Result<Response<v1::GetNetworkResponse>, Status> {
+    async fn get_network(&self, request: Request<v1::GetNetworkRequest>) -> Reply<v1::GetNetworkResponse> {
         traced("GetNetwork", request, async |request| {
             let found = self.engine.network(&request.network).map_err(|fault| error::engine(&fault))?;
             Ok(v1::GetNetworkResponse { network: Some(convert::network::shown(found)) })
@@ -57,7 +54,7 @@ impl Networks for Api {
     async fn remove_network(
         &self,
         request: Request<v1::RemoveNetworkRequest>,
-    ) -> Result<Response<v1::RemoveNetworkResponse>, Status> {
+    ) -> Reply<v1::RemoveNetworkResponse> {
         traced("RemoveNetwork", request, async |request| {
             self.engine.remove_network(&request.network).await.map_err(|fault| error::engine(&fault))?;
             Ok(v1::RemoveNetworkResponse {})
@@ -68,7 +65,7 @@ impl Networks for Api {
     async fn prune_networks(
         &self,
         request: Request<v1::PruneNetworksRequest>,
-    ) -> Result<Response<v1::PruneNetworksResponse>, Status> {
+    ) -> Reply<v1::PruneNetworksResponse> {
         traced("PruneNetworks", request, async |request| {
             let filter = prune_filter(request.filters)?;
             let names = self.engine.prune_networks(&filter).await.map_err(|fault| error::engine(&fault))?;
@@ -80,7 +77,7 @@ impl Networks for Api {
     async fn connect_network(
         &self,
         request: Request<v1::ConnectNetworkRequest>,
-    ) -> Result<Response<v1::ConnectNetworkResponse>, Status> {
+    ) -> Reply<v1::ConnectNetworkResponse> {
         traced("ConnectNetwork", request, async |request| {
             let endpoint = convert::network::endpoint(request.endpoint.unwrap_or_default());
             let endpoint = endpoint.map_err(|fault| error::invalid(&fault))?;
@@ -94,7 +91,7 @@ impl Networks for Api {
     async fn disconnect_network(
         &self,
         request: Request<v1::DisconnectNetworkRequest>,
-    ) -> Result<Response<v1::DisconnectNetworkResponse>, Status> {
+    ) -> Reply<v1::DisconnectNetworkResponse> {
         traced("DisconnectNetwork", request, async |request| {
             let disconnected =
                 self.engine.disconnect_network(&request.network, &request.container, request.force).await;

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use agent_engine::Container;
-use proto::v1;
 use proto::v1::connect_port_request::Message as Up;
 use proto::v1::container_ports_server::ContainerPorts;
+use proto::{Reply, Responses, Streaming, v1};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
-use super::{Answers, Api, STREAM_QUEUE, traced};
+use super::{Api, STREAM_QUEUE, traced};
 use crate::error;
 
 /// The most bytes in one message.
@@ -25,19 +25,17 @@ type Answer = Result<v1::ConnectPortResponse, Status>;
 
 #[tonic::async_trait]
 impl ContainerPorts for Api {
-    type DialStream = Answers<v1::ConnectPortResponse>;
-
     async fn dial(
         &self,
         request: Request<Streaming<v1::ConnectPortRequest>>,
-    ) -> Result<Response<Self::DialStream>, Status> {
+    ) -> Reply<Responses<v1::ConnectPortResponse>> {
         traced("ConnectPort", request, async |requests| connect(self, requests).await).await
     }
 
     async fn list_listeners(
         &self,
         request: Request<v1::ListListenersRequest>,
-    ) -> Result<Response<v1::ListListenersResponse>, Status> {
+    ) -> Reply<v1::ListListenersResponse> {
         let container =
             self.engine.inspect(&request.get_ref().container).map_err(|fault| error::engine(&fault))?;
         let pid = container.pid.ok_or_else(|| {
@@ -54,7 +52,7 @@ impl ContainerPorts for Api {
 async fn connect(
     api: &Api,
     mut requests: Streaming<v1::ConnectPortRequest>,
-) -> Result<Answers<v1::ConnectPortResponse>, Status> {
+) -> Result<Responses<v1::ConnectPortResponse>, Status> {
     let Some(v1::ConnectPortRequest { message: Some(Up::Open(target)) }) = requests.message().await? else {
         return Err(error::invalid_field("open", "the first message must name the port"));
     };

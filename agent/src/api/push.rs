@@ -3,34 +3,29 @@
 use agent_engine::image::{
     Credentials, Images, PullError, PushOptions, PushProgress, PushStep, Pushed, Reference,
 };
-use proto::v1;
 use proto::v1::registries_server::Registries;
+use proto::{Reply, Responses, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 use tracing::{Instrument, info};
 
 use super::image::{platform, reference_or_repository};
-use super::{Answers, Api, STREAM_QUEUE, traced};
+use super::{Api, STREAM_QUEUE, traced};
 use crate::error;
 
 type Sender = mpsc::Sender<Result<v1::PushImageResponse, Status>>;
 
 #[tonic::async_trait]
 impl Registries for Api {
-    type PushImageStream = Answers<v1::PushImageResponse>;
-
     async fn push_image(
         &self,
         request: Request<v1::PushImageRequest>,
-    ) -> Result<Response<Self::PushImageStream>, Status> {
+    ) -> Reply<Responses<v1::PushImageResponse>> {
         traced("PushImage", request, async |request| push(self, request).await).await
     }
 
-    async fn check_login(
-        &self,
-        request: Request<v1::CheckLoginRequest>,
-    ) -> Result<Response<v1::CheckLoginResponse>, Status> {
+    async fn check_login(&self, request: Request<v1::CheckLoginRequest>) -> Reply<v1::CheckLoginResponse> {
         traced("CheckLogin", request, async |request| {
             let auth = request.auth.ok_or_else(|| error::invalid_field("auth", "it is missing"))?;
             // A registry's name is what stands before the first slash of a reference.
@@ -72,7 +67,7 @@ pub(super) fn login(
     Ok(Some(credentials(auth)))
 }
 
-async fn push(api: &Api, request: v1::PushImageRequest) -> Result<Answers<v1::PushImageResponse>, Status> {
+async fn push(api: &Api, request: v1::PushImageRequest) -> Result<Responses<v1::PushImageResponse>, Status> {
     let image = reference_or_repository(&request.image, request.all_tags)?;
     let images = api.engine.images().clone();
     let options =

@@ -6,12 +6,13 @@ use std::time::Duration;
 use agent_engine::container::logs::{LogQuery, LogSink, TaskLog, now_ns};
 use agent_engine::{LogEntry, LogOptions};
 use prost::Message as _;
-use proto::v1::{self, task_logs_server::TaskLogs};
+use proto::v1::task_logs_server::TaskLogs;
+use proto::{Reply, Responses, v1};
 use regex::bytes::Regex;
 use tokio::sync::{Semaphore, mpsc};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
-use super::{Answers, Api, log, traced};
+use super::{Api, log, traced};
 
 /// Calls at a time; each has a thread.
 const MAX_CALLS: usize = 512;
@@ -27,12 +28,10 @@ const STACK_SINCE: &str = "roadstead-stack-since-ms";
 
 #[tonic::async_trait]
 impl TaskLogs for Api {
-    type ReadTaskLogsStream = Answers<v1::ReadTaskLogsResponse>;
-
     async fn read_task_logs(
         &self,
         request: Request<v1::ReadTaskLogsRequest>,
-    ) -> Result<Response<Self::ReadTaskLogsStream>, Status> {
+    ) -> Reply<Responses<v1::ReadTaskLogsResponse>> {
         let began_ns = now_ns();
         let stack_since_ms =
             request.metadata().get(STACK_SINCE).and_then(|ms| ms.to_str().ok()?.parse().ok()).unwrap_or(0);
@@ -47,7 +46,7 @@ fn read(
     api: &Api,
     request: v1::ReadTaskLogsRequest,
     stack_since_ms: u64,
-) -> Result<Answers<v1::ReadTaskLogsResponse>, Status> {
+) -> Result<Responses<v1::ReadTaskLogsResponse>, Status> {
     let v1::ReadTaskLogsRequest { query, service_ids, allowed_services, resume_ns } = request;
     let asked = query.unwrap_or_default();
     let grep = (!asked.grep.is_empty()).then(|| Regex::new(&asked.grep)).transpose();

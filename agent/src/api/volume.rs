@@ -3,10 +3,9 @@
 use agent_engine::volume::{Removal, VolumeConfig, is_set_aside};
 use agent_engine::{FoundData, VolumeInUse};
 use agent_task::overlap::{Data, Writer};
-use proto::v1;
 use proto::v1::volumes_server::Volumes;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use proto::{Reply, Responses, Streaming, v1};
+use tonic::{Request, Response, Status};
 
 use super::{Api, traced};
 use crate::error;
@@ -17,19 +16,14 @@ const MAX_SOURCES: usize = 10_000;
 
 #[tonic::async_trait]
 impl Volumes for Api {
-    type ExportVolumeStream = ReceiverStream<Result<v1::ExportVolumeResponse, Status>>;
-
     async fn create_volume(
         &self,
         request: Request<v1::CreateVolumeRequest>,
-    ) -> Result<Response<v1::CreateVolumeResponse>, Status> {
+    ) -> Reply<v1::CreateVolumeResponse> {
         traced("CreateVolume", request, async |request| create(self, request).await).await
     }
 
-    async fn list_volumes(
-        &self,
-        request: Request<v1::ListVolumesRequest>,
-    ) -> Result<Response<v1::ListVolumesResponse>, Status> {
+    async fn list_volumes(&self, request: Request<v1::ListVolumesRequest>) -> Reply<v1::ListVolumesResponse> {
         traced("ListVolumes", request, async |_| {
             self.engine.volume_store().discover().await;
             let volumes = self.engine.volumes().into_iter().map(volume).collect();
@@ -38,10 +32,7 @@ impl Volumes for Api {
         .await
     }
 
-    async fn get_volume(
-        &self,
-        request: Request<v1::GetVolumeRequest>,
-    ) -> Result<Response<v1::GetVolumeResponse>, Status> {
+    async fn get_volume(&self, request: Request<v1::GetVolumeRequest>) -> Reply<v1::GetVolumeResponse> {
         traced("GetVolume", request, async |request| {
             let found = self.engine.volume(&request.name).map_err(|fault| error::engine(&fault))?;
             Ok(v1::GetVolumeResponse { volume: Some(volume(found)) })
@@ -52,7 +43,7 @@ impl Volumes for Api {
     async fn remove_volume(
         &self,
         request: Request<v1::RemoveVolumeRequest>,
-    ) -> Result<Response<v1::RemoveVolumeResponse>, Status> {
+    ) -> Reply<v1::RemoveVolumeResponse> {
         traced("RemoveVolume", request, async |request| {
             let is_in_cluster = !self.link.borrow().node_id.is_empty();
             let released = self.volumes.release(&request.name, is_in_cluster).await;
@@ -66,17 +57,11 @@ impl Volumes for Api {
         .await
     }
 
-    async fn find_data(
-        &self,
-        request: Request<v1::FindDataRequest>,
-    ) -> Result<Response<v1::FindDataResponse>, Status> {
+    async fn find_data(&self, request: Request<v1::FindDataRequest>) -> Reply<v1::FindDataResponse> {
         traced("FindData", request, async |request| find_data(self, request).await).await
     }
 
-    async fn compare_folder(
-        &self,
-        request: Request<v1::ProjectFolder>,
-    ) -> Result<Response<v1::CompareFolderResponse>, Status> {
+    async fn compare_folder(&self, request: Request<v1::ProjectFolder>) -> Reply<v1::CompareFolderResponse> {
         traced("CompareFolder", request, async |folder| {
             let found =
                 self.engine.compare_project_files(folder.volume, folder.files.into_iter().collect()).await;
@@ -90,7 +75,7 @@ impl Volumes for Api {
     async fn prune_volumes(
         &self,
         request: Request<v1::PruneVolumesRequest>,
-    ) -> Result<Response<v1::PruneVolumesResponse>, Status> {
+    ) -> Reply<v1::PruneVolumesResponse> {
         traced("PruneVolumes", request, async |request| {
             let names = self
                 .engine
@@ -102,18 +87,12 @@ impl Volumes for Api {
         .await
     }
 
-    async fn list_trash(
-        &self,
-        request: Request<v1::ListTrashRequest>,
-    ) -> Result<Response<v1::ListTrashResponse>, Status> {
+    async fn list_trash(&self, request: Request<v1::ListTrashRequest>) -> Reply<v1::ListTrashResponse> {
         traced("ListTrash", request, async |_| Ok(v1::ListTrashResponse { entries: self.volumes.trash() }))
             .await
     }
 
-    async fn empty_trash(
-        &self,
-        request: Request<v1::EmptyTrashRequest>,
-    ) -> Result<Response<v1::EmptyTrashResponse>, Status> {
+    async fn empty_trash(&self, request: Request<v1::EmptyTrashRequest>) -> Reply<v1::EmptyTrashResponse> {
         let volumes = self.volumes.clone();
         to_its_end(async move { Ok(volumes.empty_trash(&request.get_ref().keys).await?) }).await?;
         Ok(Response::new(v1::EmptyTrashResponse {}))
@@ -122,7 +101,7 @@ impl Volumes for Api {
     async fn rename_volume(
         &self,
         request: Request<v1::RenameVolumeRequest>,
-    ) -> Result<Response<v1::RenameVolumeResponse>, Status> {
+    ) -> Reply<v1::RenameVolumeResponse> {
         let volumes = self.volumes.clone();
         to_its_end(async move { Ok(volumes.rename(request.into_inner()).await?) }).await?;
         Ok(Response::new(v1::RenameVolumeResponse {}))
@@ -131,7 +110,7 @@ impl Volumes for Api {
     async fn import_volume(
         &self,
         request: Request<Streaming<v1::ImportVolumeRequest>>,
-    ) -> Result<Response<v1::ImportVolumeResponse>, Status> {
+    ) -> Reply<v1::ImportVolumeResponse> {
         Ok(Response::new(v1::ImportVolumeResponse {
             key: Box::pin(self.volumes.import(request.into_inner())).await?,
         }))
@@ -140,8 +119,8 @@ impl Volumes for Api {
     async fn export_volume(
         &self,
         request: Request<v1::ExportVolumeRequest>,
-    ) -> Result<Response<Self::ExportVolumeStream>, Status> {
-        Ok(Response::new(self.volumes.export(&request.get_ref().name)?))
+    ) -> Reply<Responses<v1::ExportVolumeResponse>> {
+        Ok(Response::new(Box::pin(self.volumes.export(&request.get_ref().name)?)))
     }
 }
 

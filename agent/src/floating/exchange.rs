@@ -9,9 +9,12 @@ use std::time::Duration;
 use agent_engine::network::floating::Interface;
 use agent_engine::network::floating::election::{INTERVAL, Report, Role, SILENCE, Survey};
 use futures::future::join_all;
+use proto::Reply;
 use proto::v1::failover_client::FailoverClient;
-use proto::v1::failover_server::{Failover, FailoverServer};
-use proto::v1::{ExchangeReportsResponse, FailoverReport, FloatingPeer, RelayedReport, failover_report};
+use proto::v1::failover_server::Failover;
+use proto::v1::{
+    self, ExchangeReportsResponse, FailoverReport, FloatingPeer, RelayedReport, failover_report,
+};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -71,18 +74,15 @@ pub struct Service {
 
 impl Floating {
     /// The gRPC service for other nodes.
-    pub fn service(&self, identity: watch::Receiver<Arc<Identity>>) -> FailoverServer<Service> {
-        FailoverServer::new(Service { shared: Arc::clone(&self.0), identity })
+    pub fn service(&self, identity: watch::Receiver<Arc<Identity>>) -> proto::Service {
+        v1::failover_server::service(Service { shared: Arc::clone(&self.0), identity })
             .max_decoding_message_size(MAX_MESSAGE)
     }
 }
 
 #[tonic::async_trait]
 impl Failover for Service {
-    async fn exchange_reports(
-        &self,
-        request: Request<FailoverReport>,
-    ) -> Result<Response<ExchangeReportsResponse>, Status> {
+    async fn exchange_reports(&self, request: Request<FailoverReport>) -> Reply<ExchangeReportsResponse> {
         let identity = Arc::clone(&self.identity.borrow());
         let caller =
             request.peer_certs().and_then(|chain| server::member(chain.first()?, &identity.cluster_id));

@@ -173,7 +173,7 @@ fn unix_seconds() -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use proto::v1::identity_server::{Identity as IdentityService, IdentityServer};
+    use proto::v1::identity_server::Identity as IdentityService;
     use proto::v1::{IssueRequest, IssueResponse, RenewResponse};
     use tonic::transport::Server;
     use tonic::{Request, Response, Status};
@@ -189,7 +189,7 @@ mod tests {
 
     #[tonic::async_trait]
     impl IdentityService for Controller {
-        async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<IssueResponse>, Status> {
+        async fn issue(&self, request: Request<IssueRequest>) -> proto::Reply<IssueResponse> {
             Ok(Response::new(IssueResponse {
                 node_id: "n2".into(),
                 cluster_id: CLUSTER.into(),
@@ -197,7 +197,7 @@ mod tests {
             }))
         }
 
-        async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
+        async fn renew(&self, request: Request<RenewRequest>) -> proto::Reply<RenewResponse> {
             let shown = request.peer_certs().filter(|chain| !chain.is_empty());
             let Some(shown) = shown else { return Err(Status::unauthenticated("no certificate")) };
             if !String::from_utf8_lossy(&shown[0]).contains("node/n1") {
@@ -210,8 +210,8 @@ mod tests {
 
     async fn serve(shown: &Arc<Authority>, issuing: &Arc<Authority>) -> String {
         let (address, incoming) = listen(shown.controller()).await;
-        let service = IdentityServer::new(Controller { issuing: Arc::clone(issuing) });
-        tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
+        let service = proto::v1::identity_server::service(Controller { issuing: Arc::clone(issuing) });
+        tokio::spawn(Server::builder().add_routes(service.into()).serve_with_incoming(incoming));
         address
     }
 

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
-use proto::v1::{
-    AnnounceControllersRequest, AnnounceControllersResponse, RelayedBytes, node_link_server::NodeLink,
-};
+use futures::{StreamExt as _, TryStreamExt as _};
+use proto::v1::node_link_server::NodeLink;
+use proto::v1::{AnnounceControllersRequest, AnnounceControllersResponse, RelayedBytes};
+use proto::{Reply, Responses, Streaming};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 use tokio_util::io::ReaderStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::directory;
 use crate::session::Link;
@@ -24,12 +24,10 @@ pub(crate) struct LinkApi(pub(crate) watch::Sender<Link>);
 
 #[tonic::async_trait]
 impl NodeLink for LinkApi {
-    type RelayConnectionStream = BoxStream<'static, Result<RelayedBytes, Status>>;
-
     async fn relay_connection(
         &self,
         request: Request<Streaming<RelayedBytes>>,
-    ) -> Result<Response<Self::RelayConnectionStream>, Status> {
+    ) -> Reply<Responses<RelayedBytes>> {
         let mut pieces = request.into_inner();
         let node = pieces.message().await?.unwrap_or_default().node_id;
         let ways = directory::get(&node).ok_or_else(|| Status::not_found(format!("no node {node:.64}")))?;
@@ -51,7 +49,7 @@ impl NodeLink for LinkApi {
     async fn announce_controllers(
         &self,
         request: Request<AnnounceControllersRequest>,
-    ) -> Result<Response<AnnounceControllersResponse>, Status> {
+    ) -> Reply<AnnounceControllersResponse> {
         let announced = &request.get_ref().addresses;
         // Behind a NAT the caller does not know that address of its own.
         let seen = announced

@@ -8,6 +8,7 @@ use agent_engine::content::Digest;
 use agent_engine::image::{Images, OpenLayer, PeerFault};
 use proto::v1::peer_server::Peer;
 use proto::v1::{GetLayerRequest, GetLayerResponse};
+use proto::{Reply, Responses};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -85,12 +86,7 @@ impl Share {
 
 #[tonic::async_trait]
 impl Peer for Share {
-    type GetLayerStream = ReceiverStream<Result<GetLayerResponse, Status>>;
-
-    async fn get_layer(
-        &self,
-        request: Request<GetLayerRequest>,
-    ) -> Result<Response<Self::GetLayerStream>, Status> {
+    async fn get_layer(&self, request: Request<GetLayerRequest>) -> Reply<Responses<GetLayerResponse>> {
         let GetLayerRequest { digest, offset, place, patience_ms, grant } = request.into_inner();
         let digest = digest.parse().map_err(|_| Status::invalid_argument("the digest is malformed"))?;
         let room = Arc::clone(&self.requests).try_acquire_owned();
@@ -109,7 +105,7 @@ impl Peer for Share {
             share.send(layer, sender).await;
             drop(room);
         });
-        Ok(Response::new(ReceiverStream::new(pieces)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(pieces))))
     }
 }
 

@@ -6,7 +6,7 @@ use agent_engine::content::{Digest, LocalContent};
 use agent_engine::image::{Images, LayerRequest, PeerFault, RegistryOptions};
 use agent_engine::records::Records;
 use agent_engine::snapshot::Snapshots;
-use proto::v1::peer_server::PeerServer;
+use proto::v1;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
@@ -63,7 +63,7 @@ async fn serve(directory: &std::path::Path, authority: &Authority, stop: &Cancel
     let images = Images::open(content, snapshots, &records, RegistryOptions::default());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let services = Routes::new(PeerServer::new(share::Share::new(
+    let services = Routes::from(v1::peer_server::service(share::Share::new(
         images,
         Channels::new(joined(authority, "node", "n1")),
         1,

@@ -5,20 +5,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::{Either, Ready, ready};
+use proto::rules::{Callers, Daemon, Rpc};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tower::{Layer, Service};
 use tracing::info;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
-
-/// What nodes may call of each other.
-const OF_NODES: [&str; 4] = [
-    agent_registry::NODE_PREFIX,
-    "/roadstead.v1.Peer/",
-    "/roadstead.v1.Transfer/",
-    "/roadstead.v1.Failover/",
-];
 
 /// Puts the rule in front of a server.
 #[derive(Debug, Clone)]
@@ -70,11 +63,7 @@ pub(super) fn admit<T>(request: &http::Request<T>, cluster: &str) -> Result<(), 
         return Err(Status::unauthenticated("the client certificate names no role in this cluster"));
     };
     // What other users may do, only controllers know: their calls come from there.
-    match (
-        role.as_str(),
-        id.as_str(),
-        OF_NODES.iter().any(|service| request.uri().path().starts_with(service)),
-    ) {
+    match (role.as_str(), id.as_str(), is_between_nodes(request.uri().path())) {
         ("controller", _, false) | ("user", "admin", false) | ("node", _, true) => Ok(()),
         (_, _, is_of_nodes) => {
             info!(role, id, "refused a caller");
@@ -86,6 +75,12 @@ pub(super) fn admit<T>(request: &http::Request<T>, cluster: &str) -> Result<(), 
             }))
         }
     }
+}
+
+/// Whether only nodes may make a call. The registry's requests are plain HTTP, so no `.proto` file declares them.
+fn is_between_nodes(path: &str) -> bool {
+    let is_declared = |rpc: &Rpc| rpc.is_offered_by(Daemon::Agent) && rpc.admits(Callers::Nodes);
+    Rpc::find(path).is_some_and(is_declared) || path.starts_with(agent_registry::NODE_PREFIX)
 }
 
 /// Role and id in the certificate's URI `spiffe://<cluster>/<role>/<id>`.

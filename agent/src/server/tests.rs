@@ -1,9 +1,10 @@
 //! Who is let in over TLS, with a service that answers everybody. The API itself
 //! is tested against an engine.
 
+use proto::Reply;
 use proto::v1::identity_client::IdentityClient;
-use proto::v1::identity_server::{Identity as IdentityService, IdentityServer};
-use proto::v1::{IssueRequest, IssueResponse, RenewRequest, RenewResponse};
+use proto::v1::identity_server::Identity as IdentityService;
+use proto::v1::{self, IssueRequest, IssueResponse, RenewRequest, RenewResponse};
 use rustls::pki_types::ServerName;
 use tonic::{Code, Request, Response, Status};
 
@@ -15,11 +16,11 @@ struct Open;
 
 #[tonic::async_trait]
 impl IdentityService for Open {
-    async fn issue(&self, _: Request<IssueRequest>) -> Result<Response<IssueResponse>, Status> {
+    async fn issue(&self, _: Request<IssueRequest>) -> Reply<IssueResponse> {
         Ok(Response::new(IssueResponse::default()))
     }
 
-    async fn renew(&self, _: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
+    async fn renew(&self, _: Request<RenewRequest>) -> Reply<RenewResponse> {
         Ok(Response::new(RenewResponse::default()))
     }
 }
@@ -29,7 +30,12 @@ async fn serve(authority: &Authority, stop: &CancellationToken) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (_, identity) = watch::channel(Arc::new(authority.node("n1", "")));
-    tokio::spawn(serve_tls(listener, Routes::new(IdentityServer::new(Open)), identity, stop.clone()));
+    tokio::spawn(serve_tls(
+        listener,
+        Routes::from(v1::identity_server::service(Open)),
+        identity,
+        stop.clone(),
+    ));
     address
 }
 

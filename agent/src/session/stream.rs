@@ -3,7 +3,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use agent_task::assignment::{AssignmentSet, ChainError};
 use prost::Message as _;
+use proto::Streaming;
 use proto::v1::dispatch_client::DispatchClient;
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
@@ -14,17 +16,18 @@ use tokio::task::JoinError;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Streaming};
+use tonic::Code;
 use tracing::{info, warn};
 
-use super::{Link, Session, abilities::Abilities, address::Addresses, health, host};
+use super::abilities::Abilities;
+use super::address::Addresses;
+use super::{Link, Session, health, host};
 use crate::fabric::Fabric;
 use crate::identity::Identity;
 use crate::router::Router;
 use crate::tls::{self, DialError};
 use crate::usage::load;
 use crate::volume::ClusterVolumes;
-use agent_task::assignment::{AssignmentSet, ChainError};
 
 /// Messages that may wait to go up; a session that does not take them has ended.
 const QUEUE: usize = 64;

@@ -2,20 +2,21 @@
 
 use std::time::Duration;
 
-use proto::v1::dispatch_server::{Dispatch, DispatchServer};
+use agent_task::machine::{Health, Seen};
+use proto::v1::dispatch_server::Dispatch;
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
-use proto::v1::{Assignments, SessionRequest, SessionResponse, TaskAssignment, TaskState, Welcome};
+use proto::v1::{self, Assignments, SessionRequest, SessionResponse, TaskAssignment, TaskState, Welcome};
+use proto::{Reply, Responses, Streaming};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::*;
 use crate::identity::testing::{Authority, listen};
 use crate::task::supervisor;
 use crate::task::world::{Failure, World};
-use agent_task::machine::{Health, Seen};
 
 /// One session as the controller sees it.
 struct Peer {
@@ -75,16 +76,14 @@ struct Controller {
 
 #[tonic::async_trait]
 impl Dispatch for Controller {
-    type SessionStream = ReceiverStream<Result<SessionResponse, Status>>;
-
     async fn session(
         &self,
         request: Request<Streaming<SessionRequest>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
+    ) -> Reply<Responses<SessionResponse>> {
         let (down, stream) = mpsc::channel(8);
         let peer = Peer { up: request.into_inner(), down };
         self.sessions.send(peer).await.map_err(|_| Status::unavailable("the test is over"))?;
-        Ok(Response::new(ReceiverStream::new(stream)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 }
 
@@ -152,8 +151,8 @@ impl Bench {
         let authority = Authority::new();
         let (sessions, inbox) = mpsc::channel(4);
         let (address, incoming) = listen(authority.controller()).await;
-        let service = DispatchServer::new(Controller { sessions });
-        tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
+        let service = v1::dispatch_server::service(Controller { sessions });
+        tokio::spawn(Server::builder().add_routes(service.into()).serve_with_incoming(incoming));
         let stop = CancellationToken::new();
         let reports = Reports::default();
         let (link, link_seen) = watch::channel(Link::default());

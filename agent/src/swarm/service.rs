@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use agent_docker::{Controllers, Member};
 use futures::future::BoxFuture;
-use proto::v1::{self, local_cluster_server::LocalCluster};
+use proto::v1::local_cluster_server::LocalCluster;
+use proto::{Reply, v1};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -30,7 +31,7 @@ pub(super) async fn connect(identity: &Identity) -> Result<Channel, Status> {
     tls::channel(stream).await.map_err(|error| Status::unavailable(error.to_string()))
 }
 
-pub(super) async fn in_time<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
+pub(super) async fn in_time<T>(call: impl Future<Output = Reply<T>>) -> Result<T, Status> {
     let late =
         |_| Err(Status::unavailable(format!("no manager answered within {} s", CALL_TIMEOUT.as_secs())));
     tokio::time::timeout(CALL_TIMEOUT, call).await.unwrap_or_else(late).map(Response::into_inner)
@@ -39,7 +40,7 @@ pub(super) async fn in_time<T>(call: impl Future<Output = Result<Response<T>, St
 /// Runs a change to its end, also if the client hangs up.
 async fn detached<T: Send + 'static>(
     change: impl Future<Output = Result<T, Status>> + Send + 'static,
-) -> Result<Response<T>, Status> {
+) -> Reply<T> {
     tokio::spawn(change).await.map_err(failed)?.map(Response::new)
 }
 
@@ -61,18 +62,12 @@ impl Shared {
 
 #[tonic::async_trait]
 impl LocalCluster for Swarm {
-    async fn init_cluster(
-        &self,
-        request: Request<v1::InitClusterRequest>,
-    ) -> Result<Response<v1::InitClusterResponse>, Status> {
+    async fn init_cluster(&self, request: Request<v1::InitClusterRequest>) -> Reply<v1::InitClusterResponse> {
         let shared = Arc::clone(&self.0);
         detached(async move { Box::pin(shared.init(request.into_inner())).await }).await
     }
 
-    async fn join_cluster(
-        &self,
-        request: Request<v1::JoinClusterRequest>,
-    ) -> Result<Response<v1::JoinClusterResponse>, Status> {
+    async fn join_cluster(&self, request: Request<v1::JoinClusterRequest>) -> Reply<v1::JoinClusterResponse> {
         let shared = Arc::clone(&self.0);
         detached(async move { Box::pin(shared.join(request.into_inner())).await }).await
     }
@@ -80,7 +75,7 @@ impl LocalCluster for Swarm {
     async fn leave_cluster(
         &self,
         request: Request<v1::LeaveClusterRequest>,
-    ) -> Result<Response<v1::LeaveClusterResponse>, Status> {
+    ) -> Reply<v1::LeaveClusterResponse> {
         let shared = Arc::clone(&self.0);
         let force = request.into_inner().force;
         detached(async move { Box::pin(shared.leave(force)).await.map(|()| v1::LeaveClusterResponse {}) })
@@ -90,7 +85,7 @@ impl LocalCluster for Swarm {
     async fn unlock_cluster(
         &self,
         request: Request<v1::UnlockClusterRequest>,
-    ) -> Result<Response<v1::UnlockClusterResponse>, Status> {
+    ) -> Reply<v1::UnlockClusterResponse> {
         self.0.unlock(&request.into_inner().unlock_key).await?;
         Ok(Response::new(v1::UnlockClusterResponse {}))
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use agent_engine::storage::{Error, image, restic, rsync};
 use agent_engine::volume::{Role, Stored};
-use proto::v1::{self, volume_data_server::VolumeData};
-use tokio_stream::wrappers::ReceiverStream;
+use proto::v1::volume_data_server::VolumeData;
+use proto::{Reply, Responses, v1};
 use tonic::{Request, Response, Status};
 
 use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
@@ -164,12 +164,10 @@ impl ClusterVolumes {
 
 #[tonic::async_trait]
 impl VolumeData for ClusterVolumes {
-    type TakeContainerStream = ReceiverStream<Result<v1::TakeContainerResponse, Status>>;
-
     async fn list_volume_status(
         &self,
         _: Request<v1::ListVolumeStatusRequest>,
-    ) -> Result<Response<v1::ListVolumeStatusResponse>, Status> {
+    ) -> Reply<v1::ListVolumeStatusResponse> {
         let memory = self.0.memory.lock();
         let status = |stored: Stored| {
             let mark = stored.mark?;
@@ -195,10 +193,7 @@ impl VolumeData for ClusterVolumes {
         }))
     }
 
-    async fn check_volume(
-        &self,
-        request: Request<v1::CheckVolumeRequest>,
-    ) -> Result<Response<v1::CheckVolumeResponse>, Status> {
+    async fn check_volume(&self, request: Request<v1::CheckVolumeRequest>) -> Reply<v1::CheckVolumeResponse> {
         self.check(request.into_inner()).await?;
         Ok(Response::new(v1::CheckVolumeResponse {}))
     }
@@ -206,14 +201,11 @@ impl VolumeData for ClusterVolumes {
     async fn plan_volume_move(
         &self,
         request: Request<v1::PlanVolumeMoveRequest>,
-    ) -> Result<Response<v1::PlanVolumeMoveResponse>, Status> {
+    ) -> Reply<v1::PlanVolumeMoveResponse> {
         Ok(Response::new(self.plan_move(&request.get_ref().name).await?))
     }
 
-    async fn grow_volume(
-        &self,
-        request: Request<v1::GrowVolumeRequest>,
-    ) -> Result<Response<v1::GrowVolumeResponse>, Status> {
+    async fn grow_volume(&self, request: Request<v1::GrowVolumeRequest>) -> Reply<v1::GrowVolumeResponse> {
         self.grow(&request.get_ref().name, request.get_ref().size_bytes).await?;
         Ok(Response::new(v1::GrowVolumeResponse {}))
     }
@@ -221,7 +213,7 @@ impl VolumeData for ClusterVolumes {
     async fn create_snapshot(
         &self,
         request: Request<v1::CreateSnapshotRequest>,
-    ) -> Result<Response<v1::CreateSnapshotResponse>, Status> {
+    ) -> Reply<v1::CreateSnapshotResponse> {
         let v1::CreateSnapshotRequest { volume, name } = request.into_inner();
         Ok(Response::new(v1::CreateSnapshotResponse {
             snapshot: shown(&self.snapshot(&volume, name).await?),
@@ -231,7 +223,7 @@ impl VolumeData for ClusterVolumes {
     async fn list_snapshots(
         &self,
         request: Request<v1::ListSnapshotsRequest>,
-    ) -> Result<Response<v1::ListSnapshotsResponse>, Status> {
+    ) -> Reply<v1::ListSnapshotsResponse> {
         let (_, stored) = self.held(&request.get_ref().volume).await?;
         let all =
             if stored.is_image { stored.image.snapshots().await.map_err(Fault::from)? } else { Vec::new() };
@@ -243,7 +235,7 @@ impl VolumeData for ClusterVolumes {
     async fn remove_snapshot(
         &self,
         request: Request<v1::RemoveSnapshotRequest>,
-    ) -> Result<Response<v1::RemoveSnapshotResponse>, Status> {
+    ) -> Reply<v1::RemoveSnapshotResponse> {
         let (_, stored) = self.held(&request.get_ref().volume).await?;
         let path = stored.image.snapshot_path(&self.find_snapshot(&stored, &request.get_ref().name).await?);
         stored.image.delete_subvolumes(&[path]).await.map_err(Fault::from)?;
@@ -253,7 +245,7 @@ impl VolumeData for ClusterVolumes {
     async fn create_backup(
         &self,
         request: Request<v1::CreateBackupRequest>,
-    ) -> Result<Response<v1::CreateBackupResponse>, Status> {
+    ) -> Reply<v1::CreateBackupResponse> {
         let this = self.clone();
         let backup = tokio::spawn(async move { Box::pin(this.back_up(&request.get_ref().volume)).await });
         let name = backup.await.map_err(|error| Status::internal(error.to_string()))??;
@@ -262,10 +254,7 @@ impl VolumeData for ClusterVolumes {
         }))
     }
 
-    async fn list_backups(
-        &self,
-        request: Request<v1::ListBackupsRequest>,
-    ) -> Result<Response<v1::ListBackupsResponse>, Status> {
+    async fn list_backups(&self, request: Request<v1::ListBackupsRequest>) -> Reply<v1::ListBackupsResponse> {
         let (assigned, _) = self.held(&request.get_ref().volume).await?;
         let all = self.backups_of(&assigned, false).await?.list().await.map_err(Fault::from)?;
         let backups = all.iter().map(super::repository::shown);
@@ -275,7 +264,7 @@ impl VolumeData for ClusterVolumes {
     async fn verify_backups(
         &self,
         request: Request<v1::VerifyBackupsRequest>,
-    ) -> Result<Response<v1::VerifyBackupsResponse>, Status> {
+    ) -> Reply<v1::VerifyBackupsResponse> {
         let name = &request.get_ref().volume;
         let (assigned, _) = self.held(name).await?;
         // restic wants the repository for itself.
@@ -287,14 +276,14 @@ impl VolumeData for ClusterVolumes {
     async fn offer_container(
         &self,
         request: Request<v1::OfferContainerRequest>,
-    ) -> Result<Response<v1::OfferContainerResponse>, Status> {
+    ) -> Reply<v1::OfferContainerResponse> {
         Ok(Response::new(v1::OfferContainerResponse { ticket: self.offer(request.into_inner())? }))
     }
 
     async fn take_container(
         &self,
         request: Request<v1::TakeContainerRequest>,
-    ) -> Result<Response<Self::TakeContainerStream>, Status> {
-        Ok(Response::new(self.take(request.into_inner())))
+    ) -> Reply<Responses<v1::TakeContainerResponse>> {
+        Ok(Response::new(Box::pin(self.take(request.into_inner()))))
     }
 }

@@ -3,11 +3,12 @@
 use agent_engine::storage::{Error, archive};
 use agent_engine::volume::{Stored, VolumeError};
 use container_spec::mount::cluster::MAX_SIZE;
+use proto::Streaming;
 use proto::v1::{ExportVolumeResponse, ImportVolumeRequest};
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::serve::PIECE;
 use super::{ClusterVolumes, Fault};

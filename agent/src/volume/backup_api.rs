@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use agent_engine::storage::Error;
 use container_spec::mount::cluster::MAX_SIZE;
-use proto::v1::{self, node_backups_server::NodeBackups};
+use proto::v1::node_backups_server::NodeBackups;
+use proto::{Reply, Responses, Streaming, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::repository::{clean_up, shown};
 use super::{ClusterVolumes, Fault, POLL};
@@ -150,28 +151,23 @@ impl ClusterVolumes {
 
 #[tonic::async_trait]
 impl NodeBackups for ClusterVolumes {
-    type BackUpTogetherStream = ReceiverStream<Step>;
-
     async fn open_repository(
         &self,
         request: Request<v1::OpenRepositoryRequest>,
-    ) -> Result<Response<v1::OpenRepositoryResponse>, Status> {
+    ) -> Reply<v1::OpenRepositoryResponse> {
         Ok(Response::new(self.list_repository(request.into_inner()).await?))
     }
 
     async fn change_repository_key(
         &self,
         request: Request<v1::ChangeRepositoryKeyRequest>,
-    ) -> Result<Response<v1::ChangeRepositoryKeyResponse>, Status> {
+    ) -> Reply<v1::ChangeRepositoryKeyResponse> {
         Ok(Response::new(v1::ChangeRepositoryKeyResponse {
             exists: self.change_key(request.into_inner()).await?,
         }))
     }
 
-    async fn stage_volume(
-        &self,
-        request: Request<v1::StageVolumeRequest>,
-    ) -> Result<Response<v1::StageVolumeResponse>, Status> {
+    async fn stage_volume(&self, request: Request<v1::StageVolumeRequest>) -> Reply<v1::StageVolumeResponse> {
         let v1::StageVolumeRequest { name, size_bytes, origin, secret } = request.into_inner();
         self.check_replaceable(&name).await?;
         let staged = self.stage(&name).await?;
@@ -186,7 +182,7 @@ impl NodeBackups for ClusterVolumes {
     async fn back_up_together(
         &self,
         request: Request<Streaming<v1::BackUpTogetherRequest>>,
-    ) -> Result<Response<Self::BackUpTogetherStream>, Status> {
+    ) -> Reply<Responses<v1::BackUpTogetherResponse>> {
         let (responses, steps) = mpsc::channel(1);
         let mut coordinator = Coordinator { requests: request.into_inner(), responses };
         let this = self.clone();
@@ -195,27 +191,24 @@ impl NodeBackups for ClusterVolumes {
             let last = this.take_part(&mut coordinator).await;
             coordinator.responses.send(last).await
         });
-        Ok(Response::new(ReceiverStream::new(steps)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(steps))))
     }
 
     async fn back_up_state(
         &self,
         request: Request<Streaming<v1::BackUpStateRequest>>,
-    ) -> Result<Response<v1::Snapshot>, Status> {
+    ) -> Reply<v1::Snapshot> {
         Ok(Response::new(made(self.save_state(request.into_inner()).await?)))
     }
 
-    async fn back_up_images(
-        &self,
-        request: Request<v1::BackUpImagesRequest>,
-    ) -> Result<Response<v1::Snapshot>, Status> {
+    async fn back_up_images(&self, request: Request<v1::BackUpImagesRequest>) -> Reply<v1::Snapshot> {
         Ok(Response::new(made(self.save_images(request.into_inner()).await?)))
     }
 
     async fn restore_images(
         &self,
         request: Request<v1::RestoreImagesRequest>,
-    ) -> Result<Response<v1::RestoreImagesResponse>, Status> {
+    ) -> Reply<v1::RestoreImagesResponse> {
         self.load_images(request.into_inner()).await?;
         Ok(Response::new(v1::RestoreImagesResponse {}))
     }

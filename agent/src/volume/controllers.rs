@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use agent_engine::boot_ms;
-use agent_engine::problems;
+use agent_engine::{boot_ms, problems};
 use proto::v1::volume_report::Kind;
 use proto::v1::volume_reports_client::VolumeReportsClient;
 use proto::v1::{
     RenewVolumeLeasesRequest, ReportVolumesRequest, VolumeAssignment, VolumeLease, VolumeReport,
 };
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tracing::debug;
 
@@ -37,7 +35,7 @@ impl ClusterVolumes {
     pub(super) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         timeout: Duration,
-        call: impl FnOnce(VolumeReportsClient<Channel>) -> F,
+        call: impl FnOnce(VolumeReportsClient) -> F,
     ) -> Result<T, Fault> {
         let known = self.0.controller.lock().clone();
         let channel = match known {

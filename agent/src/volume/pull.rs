@@ -10,6 +10,7 @@ use agent_engine::storage::{Error, large_file, tool};
 use agent_engine::volume::{Mark, Stored, VolumeConfig};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
+use proto::Streaming;
 use proto::v1::transfer_client::TransferClient;
 use proto::v1::{OpenedVolume, RsyncRequest, SendSnapshotRequest, TransferData, VolumeClaim, WantedVolume};
 use tokio::io::{AsyncWriteExt, DuplexStream, ReadHalf};
@@ -17,15 +18,14 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
-use tonic::transport::Channel;
-use tonic::{Code, Response, Streaming};
+use tonic::{Code, Response};
 
 use super::{ClusterVolumes, Fault, snapshot_name};
 
 /// Begins the name of a file that holds a part of a snapshot's stream. The snapshot, `+` and its parent follow.
 const SPOOL: &str = "spool-";
 
-pub(super) type Client = TransferClient<Channel>;
+pub(super) type Client = TransferClient;
 
 /// How far a transfer is.
 #[derive(Debug, Default)]

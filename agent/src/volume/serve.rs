@@ -9,11 +9,12 @@ use agent_engine::volume::{Role, Stored};
 use futures::{Stream, StreamExt as _};
 use proto::v1::transfer_server::Transfer;
 use proto::v1::{self, OpenedVolume, TransferData, VolumeClaim, WantedVolume};
+use proto::{Reply, Streaming};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::{Assigned, ClusterVolumes, Fault, POLL, snapshot_name};
 use crate::peer::pace::Pace;
@@ -297,24 +298,14 @@ async fn skip(stream: &mut (impl AsyncRead + Unpin), length: u64, crc32: u32) ->
 
 #[tonic::async_trait]
 impl Transfer for ClusterVolumes {
-    type SendSnapshotStream = Data;
-    type RsyncStream = Data;
-    type SendContainerPartStream = Data;
-
-    async fn open_volumes(
-        &self,
-        request: Request<v1::OpenVolumesRequest>,
-    ) -> Result<Response<v1::OpenVolumesResponse>, Status> {
+    async fn open_volumes(&self, request: Request<v1::OpenVolumesRequest>) -> Reply<v1::OpenVolumesResponse> {
         let caller = self.caller(&request)?;
         Ok(Response::new(v1::OpenVolumesResponse {
             volumes: self.open(&caller, request.into_inner().volumes).await?,
         }))
     }
 
-    async fn send_snapshot(
-        &self,
-        request: Request<v1::SendSnapshotRequest>,
-    ) -> Result<Response<Data>, Status> {
+    async fn send_snapshot(&self, request: Request<v1::SendSnapshotRequest>) -> Reply<Data> {
         let caller = self.caller(&request)?;
         let v1::SendSnapshotRequest { claim, snapshot, parent, offset, crc32 } = request.into_inner();
         let claim = claim.unwrap_or_default();
@@ -341,7 +332,7 @@ impl Transfer for ClusterVolumes {
         }))
     }
 
-    async fn rsync(&self, request: Request<Streaming<v1::RsyncRequest>>) -> Result<Response<Data>, Status> {
+    async fn rsync(&self, request: Request<Streaming<v1::RsyncRequest>>) -> Reply<Data> {
         let caller = self.caller(&request)?;
         let mut requests = request.into_inner();
         let first = requests.message().await?.unwrap_or_default();
@@ -376,29 +367,23 @@ impl Transfer for ClusterVolumes {
     async fn describe_container(
         &self,
         request: Request<v1::ContainerTicket>,
-    ) -> Result<Response<v1::DescribeContainerResponse>, Status> {
+    ) -> Reply<v1::DescribeContainerResponse> {
         Ok(Response::new(self.describe_offered(&self.caller(&request)?, &request.get_ref().ticket)?))
     }
 
-    async fn stop_container(
-        &self,
-        request: Request<v1::ContainerTicket>,
-    ) -> Result<Response<v1::StopOfferedResponse>, Status> {
+    async fn stop_container(&self, request: Request<v1::ContainerTicket>) -> Reply<v1::StopOfferedResponse> {
         let was_running = self.stop_offered(&self.caller(&request)?, &request.get_ref().ticket).await?;
         Ok(Response::new(v1::StopOfferedResponse { was_running }))
     }
 
-    async fn send_container_part(
-        &self,
-        request: Request<v1::SendContainerPartRequest>,
-    ) -> Result<Response<Data>, Status> {
+    async fn send_container_part(&self, request: Request<v1::SendContainerPartRequest>) -> Reply<Data> {
         Ok(self.send_offered(&self.caller(&request)?, request.into_inner())?)
     }
 
     async fn settle_container(
         &self,
         request: Request<v1::ContainerTicket>,
-    ) -> Result<Response<v1::SettleContainerResponse>, Status> {
+    ) -> Reply<v1::SettleContainerResponse> {
         Box::pin(self.settle(&request.get_ref().ticket)).await?;
         Ok(Response::new(v1::SettleContainerResponse {}))
     }
@@ -406,7 +391,7 @@ impl Transfer for ClusterVolumes {
     async fn get_container_outcome(
         &self,
         request: Request<v1::ContainerTicket>,
-    ) -> Result<Response<v1::GetContainerOutcomeResponse>, Status> {
+    ) -> Reply<v1::GetContainerOutcomeResponse> {
         Ok(Response::new(v1::GetContainerOutcomeResponse {
             outcome: self.outcome(&request.get_ref().ticket)?.into(),
         }))

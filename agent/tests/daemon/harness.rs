@@ -18,7 +18,7 @@ use tonic::transport::{Channel, Endpoint};
 /// Longer than anything here takes.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) type Client = NodeControlClient<Channel>;
+pub(crate) type Client = NodeControlClient;
 
 /// One agent and its directories.
 pub(crate) struct Agent {

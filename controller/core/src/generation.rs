@@ -1,6 +1,7 @@
 //! What a controller understands. While a cluster is upgraded, controllers of two versions follow one log, and one that
 //! meets a command it does not know has to stop. So each says which generation of commands it knows, and nothing newer
 //! is written before all of them do.
+#![deny(clippy::wildcard_enum_match_arm)]
 
 use std::sync::Arc;
 
@@ -39,7 +40,8 @@ impl Release {
 }
 
 impl Command {
-    /// The first generation that understands this command.
+    /// The first generation that understands this command. There is no default, so a new command does not compile
+    /// until it is listed.
     #[must_use]
     pub fn generation(&self) -> u32 {
         match self {
@@ -47,39 +49,28 @@ impl Command {
             Self::LockKeys { .. } | Self::ReplaceRoot { .. } | Self::RetireRoot { .. } => 1,
             // The leader asks `State::records_alerts` instead.
             Self::ChangeAlerts { change: AlertChange::Update { .. } | AlertChange::Sent { .. }, .. } => 0,
-            Self::ChangeAlerts { .. } => 9,
+            Self::ChangeAlerts {
+                change:
+                    AlertChange::SetReceiver { .. }
+                    | AlertChange::RemoveReceiver { .. }
+                    | AlertChange::Silence { .. }
+                    | AlertChange::Unsilence { .. }
+                    | AlertChange::SetDelay { .. },
+                ..
+            } => 9,
             // Only for a service whose policy all controllers have accepted. One that is joining must not delay a wake-up.
             Self::ScaleService { .. } => 0,
             // The leader asks `State::is_upgraded_to` instead.
             Self::DrainReplicas { .. } => 0,
-            // Only after all controllers have accepted the settings or the rule. One that is joining must not stop pushes.
-            Self::ChangeRegistry { change, .. }
-                if matches!(**change, registry::Change::Edit { .. } | registry::Change::Copies { .. }) =>
-            {
-                0
+            Self::ChangeRegistry { change, .. } => change.generation(),
+            Self::ChangeTrust { change, .. } => change.generation(),
+            Self::FollowTag { .. } => registry::GENERATION,
+            Self::ChangeUnderlay(underlay::Change::Set { .. } | underlay::Change::FinishSwitch) => {
+                underlay::GENERATION
             }
-            Self::ChangeTrust { change: trust::Change::Verified(..), .. } => 0,
-            Self::ChangeTrust { change: trust::Change::SetRule(rule), .. }
-                if rule.signers().iter().any(|signer| !signer.predicate().is_empty()) =>
-            {
-                COMPOSE
-            }
-            Self::ChangeRegistry { .. } | Self::ChangeTrust { .. } | Self::FollowTag { .. } => {
-                registry::GENERATION
-            }
-            Self::ChangeUnderlay(_) => underlay::GENERATION,
             Self::EndCanary { .. } => 10,
-            Self::ChangeProtection { change, .. } => match **change {
-                ProtectionChange::SetPolicy(_) => protection::GENERATION,
-                // The leader asks `State::records_disks` instead.
-                _ => 0,
-            },
-            Self::ChangeVolume { change, .. }
-                if matches!(**change, VolumeChange::Replace(_) | VolumeChange::Purge { .. }) =>
-            {
-                protection::GENERATION
-            }
-            Self::ChangeVolume { .. } => 8,
+            Self::ChangeProtection { change, .. } => change.generation(),
+            Self::ChangeVolume { change, .. } => change.generation(),
             Self::SetFloatingAddresses { .. } => 7,
             Self::MoveTasks { .. } => 2,
             Self::RestoreService { .. } | Self::RemoveIngress { .. } => 7,
@@ -99,7 +90,98 @@ impl Command {
             Self::SetAbsence { .. } => 4,
             Self::CreateFile { file } if file.is_template() => 3,
             Self::UpdateFile { value: Some(value), .. } if value.is_template => 3,
-            _ => 0,
+            Self::Bootstrap { .. }
+            | Self::CreateToken { .. }
+            | Self::AdmitController { .. }
+            | Self::DescribeController { .. }
+            | Self::StandController { .. }
+            | Self::RemoveController { .. }
+            | Self::AdmitNode { .. }
+            | Self::UpdateNode { .. }
+            | Self::RemoveNode { .. }
+            | Self::SetLostAfter { .. }
+            | Self::RollBackService { .. }
+            | Self::RemoveService { .. }
+            | Self::CreateNetwork { .. }
+            | Self::RemoveNetwork { .. }
+            | Self::AttachContainer { .. }
+            | Self::DetachContainers { .. }
+            | Self::CreateFile { .. }
+            | Self::UpdateFile { .. }
+            | Self::RemoveFile { .. }
+            | Self::RemoveUser { .. }
+            | Self::Note { .. }
+            | Self::Plan { .. }
+            | Self::ReportTasks { .. } => 0,
+        }
+    }
+}
+
+impl registry::Change {
+    fn generation(&self) -> u32 {
+        match self {
+            Self::Configure { .. } | Self::CreateToken { .. } | Self::RevokeToken { .. } => {
+                registry::GENERATION
+            }
+            // All controllers have accepted the settings by then. One that is joining must not stop pushes.
+            Self::Edit { .. } | Self::Copies { .. } => 0,
+        }
+    }
+}
+
+impl trust::Change {
+    fn generation(&self) -> u32 {
+        match self {
+            Self::SetRule(rule) if rule.signers().iter().any(|signer| !signer.predicate().is_empty()) => {
+                COMPOSE
+            }
+            Self::SetRule { .. } | Self::RemoveRule { .. } | Self::SetRoot { .. } => registry::GENERATION,
+            // All controllers have accepted the rule by then.
+            Self::Verified(..) => 0,
+        }
+    }
+}
+
+impl ProtectionChange {
+    fn generation(&self) -> u32 {
+        match self {
+            Self::SetPolicy(_) => protection::GENERATION,
+            // The leader asks `State::records_disks` instead.
+            Self::Restored { .. }
+            | Self::RestoredOnNewHosts { .. }
+            | Self::FoundAt { .. }
+            | Self::Inventory { .. }
+            | Self::Trash { .. }
+            | Self::BackedUp { .. }
+            | Self::ImagesRestored { .. }
+            | Self::RecoveryFailed { .. } => 0,
+        }
+    }
+}
+
+impl VolumeChange {
+    fn generation(&self) -> u32 {
+        match self {
+            Self::Replace { .. } | Self::Purge { .. } => protection::GENERATION,
+            Self::Create { .. }
+            | Self::Relocate { .. }
+            | Self::Configure { .. }
+            | Self::PlaceCopies { .. }
+            | Self::CheckEmpty { .. }
+            | Self::StartMove { .. }
+            | Self::FinishMove { .. }
+            | Self::InterruptMove { .. }
+            | Self::AbortMove { .. }
+            | Self::ClearMoveFailure { .. }
+            | Self::Fence { .. }
+            | Self::Unfence { .. }
+            | Self::FailOver { .. }
+            | Self::Identify { .. }
+            | Self::Own { .. }
+            | Self::Follow { .. }
+            | Self::ResumeRetention { .. }
+            | Self::Remove { .. }
+            | Self::Report { .. } => 8,
         }
     }
 }
@@ -107,8 +189,12 @@ impl Command {
 impl StackStep {
     /// The first generation that keeps all of it.
     fn generation(&self) -> u32 {
-        let Self::Begin { revision, .. } = self else { return 5 };
-        revision.content.services.iter().map(|service| service.spec.generation()).fold(5, u32::max)
+        match self {
+            Self::Begin { revision, .. } => {
+                revision.content.services.iter().map(|service| service.spec.generation()).fold(5, u32::max)
+            }
+            Self::Advance { .. } | Self::Undo { .. } | Self::Fail { .. } | Self::Finish { .. } => 5,
+        }
     }
 }
 

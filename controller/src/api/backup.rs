@@ -6,7 +6,8 @@ mod policy;
 mod restore;
 
 use controller_core::{State, protection};
-use proto::v1::{self, backups_server::Backups};
+use proto::v1::backups_server::Backups;
+use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::caller::Caller;
@@ -23,31 +24,25 @@ impl Backups for BackupsApi {
     async fn get_backup_policy(
         &self,
         _: Request<v1::GetBackupPolicyRequest>,
-    ) -> Result<Response<v1::GetBackupPolicyResponse>, Status> {
+    ) -> Reply<v1::GetBackupPolicyResponse> {
         Ok(Response::new(policy::get(&self.0.store.state())))
     }
 
     async fn set_backup_policy(
         &self,
         request: Request<v1::SetBackupPolicyRequest>,
-    ) -> Result<Response<v1::SetBackupPolicyResponse>, Status> {
+    ) -> Reply<v1::SetBackupPolicyResponse> {
         policy::set(&self.0, &self.caller(&request)?, request.into_inner()).await?;
         Ok(Response::new(v1::SetBackupPolicyResponse {}))
     }
 
-    async fn plan_backup(
-        &self,
-        request: Request<v1::BackUpRequest>,
-    ) -> Result<Response<v1::PlanBackupResponse>, Status> {
+    async fn plan_backup(&self, request: Request<v1::BackUpRequest>) -> Reply<v1::PlanBackupResponse> {
         let state = self.0.store.state();
         let warnings = plan::freezes(&self.0, &state, &volumes(&state, request.get_ref())?).await;
         Ok(Response::new(v1::PlanBackupResponse { warnings }))
     }
 
-    async fn back_up(
-        &self,
-        request: Request<v1::BackUpRequest>,
-    ) -> Result<Response<v1::BackUpResponse>, Status> {
+    async fn back_up(&self, request: Request<v1::BackUpRequest>) -> Reply<v1::BackUpResponse> {
         let caller = self.caller(&request)?;
         let request = request.into_inner();
         let is_of_cluster = request == v1::BackUpRequest::default();
@@ -72,17 +67,14 @@ impl Backups for BackupsApi {
     async fn list_volume_backups(
         &self,
         request: Request<v1::ListVolumeBackupsRequest>,
-    ) -> Result<Response<v1::ListBackupsResponse>, Status> {
+    ) -> Reply<v1::ListBackupsResponse> {
         self.search_backups(
             request.map(|request| v1::VolumeOrigin { volume: request.volume, ..v1::VolumeOrigin::default() }),
         )
         .await
     }
 
-    async fn search_backups(
-        &self,
-        request: Request<v1::VolumeOrigin>,
-    ) -> Result<Response<v1::ListBackupsResponse>, Status> {
+    async fn search_backups(&self, request: Request<v1::VolumeOrigin>) -> Reply<v1::ListBackupsResponse> {
         let state = self.0.store.state();
         let mut origin = request.into_inner();
         restoring::complete(&state, &mut origin)?;
@@ -90,17 +82,14 @@ impl Backups for BackupsApi {
         Ok(Response::new(v1::ListBackupsResponse { backups }))
     }
 
-    async fn restore(
-        &self,
-        request: Request<v1::RestoreRequest>,
-    ) -> Result<Response<v1::RestoreResponse>, Status> {
+    async fn restore(&self, request: Request<v1::RestoreRequest>) -> Reply<v1::RestoreResponse> {
         Ok(Response::new(restore::restore(&self.0, &self.caller(&request)?, request.into_inner()).await?))
     }
 
     async fn change_backup_password(
         &self,
         request: Request<v1::ChangeBackupPasswordRequest>,
-    ) -> Result<Response<v1::ChangeBackupPasswordResponse>, Status> {
+    ) -> Reply<v1::ChangeBackupPasswordResponse> {
         Ok(Response::new(
             Box::pin(password::change(&self.0, &self.caller(&request)?, request.into_inner())).await?,
         ))

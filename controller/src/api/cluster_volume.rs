@@ -14,14 +14,16 @@ use controller_core::cluster_volume::{failover, moves};
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::{ClusterVolume, MoveLimits};
 use controller_core::{Command, NodeId, State, try_apply};
-use proto::v1::{self, cluster_volumes_server::ClusterVolumes};
+use proto::v1::cluster_volumes_server::ClusterVolumes;
+use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use super::node::find as find_node;
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
-use crate::convert::{self, cluster_volume::milliseconds};
+use crate::convert;
+use crate::convert::cluster_volume::milliseconds;
 use crate::error::ApiError;
 
 /// Serves the ClusterVolumes service.
@@ -33,7 +35,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     async fn list_cluster_volumes(
         &self,
         request: Request<v1::ListClusterVolumesRequest>,
-    ) -> Result<Response<v1::ListClusterVolumesResponse>, Status> {
+    ) -> Reply<v1::ListClusterVolumesResponse> {
         let state = self.0.store.state();
         let groups = Groups::of(&state);
         let all = state
@@ -48,27 +50,21 @@ impl ClusterVolumes for ClusterVolumesApi {
     async fn create_cluster_volume(
         &self,
         request: Request<v1::CreateClusterVolumeRequest>,
-    ) -> Result<Response<v1::CreateClusterVolumeResponse>, Status> {
+    ) -> Reply<v1::CreateClusterVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let change = create::create(&self.0, request.into_inner()).await?;
         self.change(&caller, change).await?;
         Ok(Response::new(v1::CreateClusterVolumeResponse {}))
     }
 
-    async fn adopt_volume(
-        &self,
-        request: Request<v1::AdoptVolumeRequest>,
-    ) -> Result<Response<v1::AdoptVolumeResponse>, Status> {
+    async fn adopt_volume(&self, request: Request<v1::AdoptVolumeRequest>) -> Reply<v1::AdoptVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let change = create::adopt(&self.0, request.into_inner()).await?;
         self.change(&caller, change).await?;
         Ok(Response::new(v1::AdoptVolumeResponse {}))
     }
 
-    async fn move_volume(
-        &self,
-        request: Request<v1::MoveVolumeRequest>,
-    ) -> Result<Response<v1::MoveVolumeResponse>, Status> {
+    async fn move_volume(&self, request: Request<v1::MoveVolumeRequest>) -> Reply<v1::MoveVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let name = &request.name;
@@ -87,7 +83,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     async fn cancel_volume_move(
         &self,
         request: Request<v1::CancelVolumeMoveRequest>,
-    ) -> Result<Response<v1::CancelVolumeMoveResponse>, Status> {
+    ) -> Reply<v1::CancelVolumeMoveResponse> {
         let caller = Caller::of(request.extensions())?;
         let name = request.into_inner().name;
         let attempt = find(&self.0.store.state(), &name)?.moving.as_ref().map_or(0, |moving| moving.attempt);
@@ -102,7 +98,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     async fn fail_over_volume(
         &self,
         request: Request<v1::FailOverVolumeRequest>,
-    ) -> Result<Response<v1::FailOverVolumeResponse>, Status> {
+    ) -> Reply<v1::FailOverVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let name = &request.name;
@@ -129,7 +125,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     async fn resize_cluster_volume(
         &self,
         request: Request<v1::ResizeClusterVolumeRequest>,
-    ) -> Result<Response<v1::ResizeClusterVolumeResponse>, Status> {
+    ) -> Reply<v1::ResizeClusterVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::ResizeClusterVolumeRequest { name, size_bytes } = request.into_inner();
         let state = self.0.store.state();
@@ -151,7 +147,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     async fn replace_volume(
         &self,
         request: Request<v1::ReplaceVolumeRequest>,
-    ) -> Result<Response<v1::ReplaceVolumeResponse>, Status> {
+    ) -> Reply<v1::ReplaceVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         self.change(&caller, replace::replace(&self.0, request.into_inner()).await?).await?;
         Ok(Response::new(v1::ReplaceVolumeResponse {}))
@@ -160,7 +156,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     async fn remove_cluster_volume(
         &self,
         request: Request<v1::RemoveClusterVolumeRequest>,
-    ) -> Result<Response<v1::RemoveClusterVolumeResponse>, Status> {
+    ) -> Reply<v1::RemoveClusterVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::RemoveClusterVolumeRequest { name, now } = request.into_inner();
         self.change(&caller, if now { VolumeChange::Purge { name } } else { VolumeChange::Remove { name } })

@@ -1,12 +1,12 @@
 //! The Controllers service: who the controllers are, who of them votes, and a backup of what they know.
 
 use controller_core::{Command, Controller, Standing, State};
-use proto::v1::{self, controllers_server::Controllers};
+use proto::v1::controllers_server::Controllers;
+use proto::{Reply, Responses, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::Answers;
 use crate::backup::{self, Saved};
 use crate::caller::Caller;
 use crate::consensus::Member;
@@ -32,19 +32,17 @@ impl ControllersApi {
 
 #[tonic::async_trait]
 impl Controllers for ControllersApi {
-    type BackupStream = Answers<v1::BackupPiece>;
-
     async fn list_controllers(
         &self,
         _: Request<v1::ListControllersRequest>,
-    ) -> Result<Response<v1::ListControllersResponse>, Status> {
+    ) -> Reply<v1::ListControllersResponse> {
         Ok(Response::new(v1::ListControllersResponse { controllers: list(&self.context) }))
     }
 
     async fn set_controller_standing(
         &self,
         request: Request<v1::SetControllerStandingRequest>,
-    ) -> Result<Response<v1::SetControllerStandingResponse>, Status> {
+    ) -> Reply<v1::SetControllerStandingResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::SetControllerStandingRequest { controller, standing } = request.into_inner();
         let number = find(&self.context.store.state(), &controller)?.number;
@@ -64,7 +62,7 @@ impl Controllers for ControllersApi {
     async fn remove_controller(
         &self,
         request: Request<v1::RemoveControllerRequest>,
-    ) -> Result<Response<v1::RemoveControllerResponse>, Status> {
+    ) -> Reply<v1::RemoveControllerResponse> {
         let caller = Caller::of(request.extensions())?;
         let number = find(&self.context.store.state(), &request.into_inner().controller)?.number;
         spare(&self.context, number)?;
@@ -73,10 +71,7 @@ impl Controllers for ControllersApi {
         Ok(Response::new(v1::RemoveControllerResponse {}))
     }
 
-    async fn backup(
-        &self,
-        request: Request<v1::BackupRequest>,
-    ) -> Result<Response<Self::BackupStream>, Status> {
+    async fn backup(&self, request: Request<v1::BackupRequest>) -> Reply<Responses<v1::BackupPiece>> {
         let store = &self.context.store;
         if !store.read().await {
             return Err(ApiError::NotLeading.into());
@@ -98,7 +93,7 @@ impl Controllers for ControllersApi {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(pieces)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(pieces))))
     }
 }
 

@@ -134,7 +134,7 @@ pub(super) async fn ask(
 
 /// `None`: the node did not answer.
 async fn find(
-    mut node: VolumesClient<tonic::transport::Channel>,
+    mut node: VolumesClient,
     sources: &[String],
     plugins: &BTreeMap<String, String>,
 ) -> Option<BTreeMap<String, Found>> {

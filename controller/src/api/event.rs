@@ -1,15 +1,14 @@
 //! Streams the cluster's events. A reader that falls behind by more than the journal holds loses the oldest.
 
-use proto::v1;
+use proto::{Responses, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::Answers;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::store::{Store, settled};
 
-pub(super) fn open(context: &Context, request: v1::WatchEventsRequest) -> Answers<v1::WatchEventsResponse> {
+pub(super) fn open(context: &Context, request: v1::WatchEventsRequest) -> Responses<v1::WatchEventsResponse> {
     let (sender, answers) = mpsc::channel(1);
     let context = context.clone();
     tokio::spawn(async move {
@@ -19,7 +18,7 @@ pub(super) fn open(context: &Context, request: v1::WatchEventsRequest) -> Answer
             () = context.closing.closed() => drop(sender.try_send(Err(ApiError::ShuttingDown.into()))),
         }
     });
-    ReceiverStream::new(answers)
+    Box::pin(ReceiverStream::new(answers))
 }
 
 /// Ends when the reader or the store is gone.

@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use controller_core::{Command, File, FileKind, FileVersion, Refusal, Sealed, SpecError, State, UpdateState};
-use proto::v1::{self, secrets_server::Secrets};
-use tonic::{Request, Response, Status};
+use proto::v1::secrets_server::Secrets;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use super::access;
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
-use crate::convert;
 use crate::error::ApiError;
-use crate::file_value;
 use crate::store::ProposeError;
+use crate::{convert, file_value};
 
 /// How often a change that names no version is made anew because somebody else was faster.
 const ATTEMPTS: usize = 5;
@@ -35,26 +35,17 @@ impl SecretsApi {
 
 #[tonic::async_trait]
 impl Secrets for SecretsApi {
-    async fn create_file(
-        &self,
-        request: Request<v1::CreateFileRequest>,
-    ) -> Result<Response<v1::CreateFileResponse>, Status> {
+    async fn create_file(&self, request: Request<v1::CreateFileRequest>) -> Reply<v1::CreateFileResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(create(&self.context, &caller, request.into_inner()).await?))
     }
 
-    async fn update_file(
-        &self,
-        request: Request<v1::UpdateFileRequest>,
-    ) -> Result<Response<v1::UpdateFileResponse>, Status> {
+    async fn update_file(&self, request: Request<v1::UpdateFileRequest>) -> Reply<v1::UpdateFileResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(update(&self.context, &caller, &request.into_inner()).await?))
     }
 
-    async fn remove_file(
-        &self,
-        request: Request<v1::RemoveFileRequest>,
-    ) -> Result<Response<v1::RemoveFileResponse>, Status> {
+    async fn remove_file(&self, request: Request<v1::RemoveFileRequest>) -> Reply<v1::RemoveFileResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let kind = convert::file_kind("kind", request.kind).map_err(ApiError::from)?;
@@ -64,17 +55,11 @@ impl Secrets for SecretsApi {
         Ok(Response::new(v1::RemoveFileResponse {}))
     }
 
-    async fn get_file(
-        &self,
-        request: Request<v1::GetFileRequest>,
-    ) -> Result<Response<v1::GetFileResponse>, Status> {
+    async fn get_file(&self, request: Request<v1::GetFileRequest>) -> Reply<v1::GetFileResponse> {
         Ok(Response::new(get(&self.context, &request.into_inner())?))
     }
 
-    async fn list_files(
-        &self,
-        request: Request<v1::ListFilesRequest>,
-    ) -> Result<Response<v1::ListFilesResponse>, Status> {
+    async fn list_files(&self, request: Request<v1::ListFilesRequest>) -> Reply<v1::ListFilesResponse> {
         let kind = convert::file_kind("kind", request.into_inner().kind).map_err(ApiError::from)?;
         let state = self.context.store.state();
         let files = state.files().filter(|file| file.kind == kind);

@@ -9,13 +9,11 @@ use std::time::{Duration, Instant};
 use controller_core::{Command, NodeId, Refusal, SpecError};
 use parking_lot::Mutex;
 use proto::v1::failover_report::Role;
-use proto::v1::floating_addresses_server::{FloatingAddresses, FloatingAddressesServer};
-use proto::v1::{
-    self,
-    failover_server::{Failover, FailoverServer},
-};
+use proto::v1::failover_server::Failover;
+use proto::v1::floating_addresses_server::FloatingAddresses;
+use proto::{Reply, v1};
 use tonic::service::Routes;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 use crate::caller::Caller;
 use crate::context::{Context, known_node};
@@ -40,9 +38,13 @@ impl FloatingApi {
     /// Adds both services to `routes`.
     pub(crate) fn add_to(routes: Routes, context: Context) -> Routes {
         let api = Self { context, reports: Arc::default() };
-        routes
-            .add_service(FloatingAddressesServer::new(api.clone()))
-            .add_service(FailoverServer::new(api).max_decoding_message_size(MAX_REPORT))
+        proto::routes(
+            routes,
+            [
+                v1::floating_addresses_server::service(api.clone()),
+                v1::failover_server::service(api).max_decoding_message_size(MAX_REPORT),
+            ],
+        )
     }
 }
 
@@ -51,7 +53,7 @@ impl FloatingAddresses for FloatingApi {
     async fn get_floating_addresses(
         &self,
         _: Request<v1::GetFloatingAddressesRequest>,
-    ) -> Result<Response<v1::GetFloatingAddressesResponse>, Status> {
+    ) -> Reply<v1::GetFloatingAddressesResponse> {
         let state = self.context.store.state();
         let reports = self.reports.lock();
         let current = |id: &NodeId| {
@@ -72,7 +74,7 @@ impl FloatingAddresses for FloatingApi {
     async fn set_floating_addresses(
         &self,
         request: Request<v1::SetFloatingAddressesRequest>,
-    ) -> Result<Response<v1::SetFloatingAddressesResponse>, Status> {
+    ) -> Reply<v1::SetFloatingAddressesResponse> {
         let caller = Caller::of(request.extensions())?;
         let parsed: Result<Vec<IpAddr>, _> =
             request.get_ref().addresses.iter().map(|text| text.parse()).collect();
@@ -96,7 +98,7 @@ impl Failover for FloatingApi {
     async fn exchange_reports(
         &self,
         request: Request<v1::FailoverReport>,
-    ) -> Result<Response<v1::ExchangeReportsResponse>, Status> {
+    ) -> Reply<v1::ExchangeReportsResponse> {
         let caller = known_node(&self.context, request.extensions())?;
         let state = self.context.store.state();
         let mut reports = self.reports.lock();

@@ -1,7 +1,8 @@
 //! The KeyLock service: whether controllers keep the cluster's keys locked on their disks, and with what.
 
-use proto::v1::{self, key_lock_server::KeyLock};
-use tonic::{Request, Response, Status};
+use proto::v1::key_lock_server::KeyLock;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use crate::ca::UnlockKey;
 use crate::caller::Caller;
@@ -30,10 +31,7 @@ impl KeyLockApi {
 
 #[tonic::async_trait]
 impl KeyLock for KeyLockApi {
-    async fn lock_keys(
-        &self,
-        request: Request<v1::LockKeysRequest>,
-    ) -> Result<Response<v1::LockKeysResponse>, Status> {
+    async fn lock_keys(&self, request: Request<v1::LockKeysRequest>) -> Reply<v1::LockKeysResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::LockKeysRequest { locked, another_key } = request.into_inner();
         let unlock_key = self.current();
@@ -50,7 +48,7 @@ impl KeyLock for KeyLockApi {
     async fn show_unlock_key(
         &self,
         _: Request<v1::ShowUnlockKeyRequest>,
-    ) -> Result<Response<v1::ShowUnlockKeyResponse>, Status> {
+    ) -> Reply<v1::ShowUnlockKeyResponse> {
         Ok(Response::new(v1::ShowUnlockKeyResponse { unlock_key: self.current() }))
     }
 }

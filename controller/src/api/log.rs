@@ -64,7 +64,7 @@ pub(super) async fn open(
         }
     };
     tokio::spawn(serve.in_current_span());
-    let mut answers = ReceiverStream::new(answers);
+    let mut answers = Box::pin(ReceiverStream::new(answers));
     // A name that no node knows either fails the call itself, not its stream.
     let first = if may_not_exist { answers.next().await.transpose()? } else { None };
     Ok(stream::iter(first.map(Ok)).chain(answers).boxed())

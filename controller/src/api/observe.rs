@@ -9,15 +9,11 @@ use std::collections::BTreeSet;
 use controller_core::health::Replicas;
 use controller_core::{ADMIN, UserRole};
 use futures::StreamExt as _;
-use futures::stream::BoxStream;
-use proto::v1;
-use proto::v1::alerts_server::AlertsServer;
-use proto::v1::cluster_status_server::{ClusterStatus, ClusterStatusServer};
-use proto::v1::event_feed_server::EventFeedServer;
+use proto::v1::cluster_status_server::ClusterStatus;
+use proto::{Reply, Responses, v1};
 use tonic::service::Routes;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
-use super::Answers;
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -31,21 +27,19 @@ struct ObserveApi(Context);
 /// Adds the three services to `routes`.
 pub(crate) fn add_to(routes: Routes, context: &Context) -> Routes {
     let api = ObserveApi(context.clone());
-    routes
-        .add_service(ClusterStatusServer::new(api.clone()))
-        .add_service(EventFeedServer::new(api.clone()))
-        .add_service(AlertsServer::new(api))
+    proto::routes(
+        routes,
+        [
+            v1::cluster_status_server::service(api.clone()),
+            v1::event_feed_server::service(api.clone()),
+            v1::alerts_server::service(api),
+        ],
+    )
 }
 
 #[tonic::async_trait]
 impl ClusterStatus for ObserveApi {
-    type WatchChangesStream = BoxStream<'static, Result<v1::WatchChangesResponse, Status>>;
-    type FollowClusterEventsStream = Answers<v1::FollowClusterEventsResponse>;
-
-    async fn get_status(
-        &self,
-        _: Request<v1::GetStatusRequest>,
-    ) -> Result<Response<v1::GetStatusResponse>, Status> {
+    async fn get_status(&self, _: Request<v1::GetStatusRequest>) -> Reply<v1::GetStatusResponse> {
         let state = self.0.store.state();
         let findings = status::findings(&self.0);
         let of_type = |kind: &'static str| findings.iter().filter(move |finding| finding.object_type == kind);
@@ -74,7 +68,7 @@ impl ClusterStatus for ObserveApi {
     async fn get_node_health(
         &self,
         request: Request<v1::GetNodeHealthRequest>,
-    ) -> Result<Response<v1::GetNodeHealthResponse>, Status> {
+    ) -> Reply<v1::GetNodeHealthResponse> {
         let v1::GetNodeHealthRequest { node, wait } = request.into_inner();
         let id = super::node::find(&self.0.store.state(), &node)?.id;
         Ok(Response::new(crate::node_health::describe(&self.0, id, wait).await))
@@ -83,16 +77,13 @@ impl ClusterStatus for ObserveApi {
     async fn explain_addresses(
         &self,
         request: Request<v1::ExplainAddressesRequest>,
-    ) -> Result<Response<v1::ExplainAddressesResponse>, Status> {
+    ) -> Reply<v1::ExplainAddressesResponse> {
         let warnings =
             addresses::explain(&self.0, &request.into_inner().services.into_iter().collect()).await;
         Ok(Response::new(v1::ExplainAddressesResponse { warnings }))
     }
 
-    async fn get_caller(
-        &self,
-        request: Request<v1::GetCallerRequest>,
-    ) -> Result<Response<v1::GetCallerResponse>, Status> {
+    async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Reply<v1::GetCallerResponse> {
         let caller = Caller::of(request.extensions())?;
         let state = self.0.store.state();
         let known = caller.user(&state);
@@ -110,7 +101,7 @@ impl ClusterStatus for ObserveApi {
     async fn watch_changes(
         &self,
         _: Request<v1::WatchChangesRequest>,
-    ) -> Result<Response<Self::WatchChangesStream>, Status> {
+    ) -> Reply<Responses<v1::WatchChangesResponse>> {
         let Context { store, closing, .. } = self.0.clone();
         let later = futures::stream::unfold(store.changes(), |mut changes| async {
             settled(&mut changes).await.ok()?;
@@ -127,7 +118,7 @@ impl ClusterStatus for ObserveApi {
     async fn follow_cluster_events(
         &self,
         request: Request<v1::FollowClusterEventsRequest>,
-    ) -> Result<Response<Self::FollowClusterEventsStream>, Status> {
+    ) -> Reply<Responses<v1::FollowClusterEventsResponse>> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(event::follow(&self.0, caller, request.into_inner())?))
     }

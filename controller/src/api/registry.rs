@@ -6,7 +6,8 @@ use container_spec::image::{namespace, registry, split};
 use container_spec::route::Tls;
 use controller_core::registry::{Change, Edit, GENERATION, Settings, Token};
 use controller_core::{ADMIN, Command, ServiceSpec, State, Timestamp, UserRole, routes};
-use proto::v1::{self, cluster_registry_server::ClusterRegistry};
+use proto::v1::cluster_registry_server::ClusterRegistry;
+use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::ca::hash_secret;
@@ -18,8 +19,6 @@ use crate::error::ApiError;
 
 /// Lets secret scanners recognise a token.
 const TOKEN_PREFIX: &str = "rsreg_";
-
-type Reply<T> = Result<Response<T>, Status>;
 
 /// Serves the ClusterRegistry service.
 #[derive(Clone, Debug)]

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use controller_core::Node;
-use proto::v1::{self, roots_server::Roots};
-use tonic::{Request, Response, Status};
+use proto::v1::roots_server::Roots;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use crate::ca::fingerprint;
 use crate::caller::Caller;
@@ -29,10 +30,7 @@ impl RootsApi {
 
 #[tonic::async_trait]
 impl Roots for RootsApi {
-    async fn replace_root(
-        &self,
-        request: Request<v1::ReplaceRootRequest>,
-    ) -> Result<Response<v1::ReplaceRootResponse>, Status> {
+    async fn replace_root(&self, request: Request<v1::ReplaceRootRequest>) -> Reply<v1::ReplaceRootResponse> {
         let caller = Caller::of(request.extensions())?;
         self.context.ca.follow(|| self.context.store.state()).map_err(ApiError::from)?;
         let command = self.context.ca.next_root(SystemTime::now(), clock()).map_err(ApiError::from)?;
@@ -42,10 +40,7 @@ impl Roots for RootsApi {
         Ok(Response::new(v1::ReplaceRootResponse { sha256 }))
     }
 
-    async fn get_root(
-        &self,
-        _: Request<v1::GetRootRequest>,
-    ) -> Result<Response<v1::GetRootResponse>, Status> {
+    async fn get_root(&self, _: Request<v1::GetRootRequest>) -> Reply<v1::GetRootResponse> {
         let state = self.context.store.state();
         let cluster = state.cluster().ok_or_else(|| ApiError::not_found("cluster", ""))?;
         let sha256 = fingerprint(&cluster.root_der);

@@ -9,8 +9,9 @@ use controller_core::object::routing::{
 };
 use controller_core::{Command, Refusal, SpecError, State, routes};
 use proto::v1::route_status::Certificate;
-use proto::v1::{self, routes_server::Routes};
-use tonic::{Request, Response, Status};
+use proto::v1::routes_server::Routes;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use crate::ca::Ca;
 use crate::caller::Caller;
@@ -35,10 +36,7 @@ impl RoutesApi {
 
 #[tonic::async_trait]
 impl Routes for RoutesApi {
-    async fn list_routes(
-        &self,
-        request: Request<v1::ListRoutesRequest>,
-    ) -> Result<Response<v1::ListRoutesResponse>, Status> {
+    async fn list_routes(&self, request: Request<v1::ListRoutesRequest>) -> Reply<v1::ListRoutesResponse> {
         let state = self.context.store.state();
         let name = request.into_inner().service;
         let only = (!name.is_empty()).then(|| super::service::find(&state, &name)).transpose()?;
@@ -61,17 +59,14 @@ impl Routes for RoutesApi {
         Ok(Response::new(v1::ListRoutesResponse { routes: listed }))
     }
 
-    async fn get_route_settings(
-        &self,
-        _: Request<v1::GetRouteSettingsRequest>,
-    ) -> Result<Response<v1::RouteSettings>, Status> {
+    async fn get_route_settings(&self, _: Request<v1::GetRouteSettingsRequest>) -> Reply<v1::RouteSettings> {
         Ok(Response::new(settings(&self.context)))
     }
 
     async fn update_route_settings(
         &self,
         request: Request<v1::UpdateRouteSettingsRequest>,
-    ) -> Result<Response<v1::RouteSettings>, Status> {
+    ) -> Reply<v1::RouteSettings> {
         let caller = Caller::of(request.extensions())?;
         let store = &self.context.store;
         let old = store.state().routing().settings.clone();
@@ -88,7 +83,7 @@ impl Routes for RoutesApi {
     async fn renew_certificates(
         &self,
         request: Request<v1::RenewCertificatesRequest>,
-    ) -> Result<Response<v1::RenewCertificatesResponse>, Status> {
+    ) -> Reply<v1::RenewCertificatesResponse> {
         let caller = Caller::of(request.extensions())?;
         let store = &self.context.store;
         let hosts = to_renew(&store.state(), request.get_ref())?;

@@ -10,20 +10,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
-use proto::v1::{self, stacks_server::Stacks};
-use tokio::sync::Mutex;
-use tokio::sync::mpsc;
+use proto::v1::stacks_server::Stacks;
+use proto::{Reply, Responses, v1};
+use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-pub(super) use self::plan::plan_updates;
-use super::Answers;
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
 use crate::store::ProposeError;
+
+pub(super) use self::plan::plan_updates;
 
 /// The shortest time between two snapshots of a watched stack.
 const MERGE: Duration = Duration::from_millis(100);
@@ -49,12 +49,7 @@ impl StacksApi {
 
 #[tonic::async_trait]
 impl Stacks for StacksApi {
-    type WatchStackStream = Answers<v1::WatchStackResponse>;
-
-    async fn plan_stack(
-        &self,
-        request: Request<v1::PlanStackRequest>,
-    ) -> Result<Response<v1::PlanStackResponse>, Status> {
+    async fn plan_stack(&self, request: Request<v1::PlanStackRequest>) -> Reply<v1::PlanStackResponse> {
         let caller = Caller::of(request.extensions())?;
         let plan =
             plan::plan(&self.context, &caller, request.into_inner().change.unwrap_or_default()).await?;
@@ -70,10 +65,7 @@ impl Stacks for StacksApi {
         }))
     }
 
-    async fn change_stack(
-        &self,
-        request: Request<v1::ChangeStackRequest>,
-    ) -> Result<Response<v1::ChangeStackResponse>, Status> {
+    async fn change_stack(&self, request: Request<v1::ChangeStackRequest>) -> Reply<v1::ChangeStackResponse> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(change(&self.context, &self.allocating, &caller, request.get_ref()).await?))
     }
@@ -81,26 +73,20 @@ impl Stacks for StacksApi {
     async fn cancel_deploy(
         &self,
         request: Request<v1::CancelDeployRequest>,
-    ) -> Result<Response<v1::CancelDeployResponse>, Status> {
+    ) -> Reply<v1::CancelDeployResponse> {
         let caller = Caller::of(request.extensions())?;
         let revision = cancel(&self.context, &caller, &request.get_ref().stack).await?;
         Ok(Response::new(v1::CancelDeployResponse { revision }))
     }
 
-    async fn get_stack(
-        &self,
-        request: Request<v1::GetStackRequest>,
-    ) -> Result<Response<v1::GetStackResponse>, Status> {
+    async fn get_stack(&self, request: Request<v1::GetStackRequest>) -> Reply<v1::GetStackResponse> {
         let state = self.context.store.state();
         let caller = Caller::of(request.extensions())?;
         let stack = shown(&state, &caller, &*find(&state, &request.get_ref().stack)?);
         Ok(Response::new(v1::GetStackResponse { stack: Some(stack) }))
     }
 
-    async fn list_stacks(
-        &self,
-        request: Request<v1::ListStacksRequest>,
-    ) -> Result<Response<v1::ListStacksResponse>, Status> {
+    async fn list_stacks(&self, request: Request<v1::ListStacksRequest>) -> Reply<v1::ListStacksResponse> {
         let state = self.context.store.state();
         let caller = Caller::of(request.extensions())?;
         let stacks = state.stack_names().into_iter().flat_map(|name| find(&state, name));
@@ -111,7 +97,7 @@ impl Stacks for StacksApi {
     async fn list_stack_volumes(
         &self,
         request: Request<v1::ListStackVolumesRequest>,
-    ) -> Result<Response<v1::ListStackVolumesResponse>, Status> {
+    ) -> Reply<v1::ListStackVolumesResponse> {
         let state = self.context.store.state();
         let volumes = match request.get_ref().drain.as_str() {
             "" => state.volumes().map(|volume| convert::stack_volume(&state, volume)).collect(),
@@ -123,7 +109,7 @@ impl Stacks for StacksApi {
     async fn forget_stack_volume(
         &self,
         request: Request<v1::ForgetStackVolumeRequest>,
-    ) -> Result<Response<v1::ForgetStackVolumeResponse>, Status> {
+    ) -> Reply<v1::ForgetStackVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::ForgetStackVolumeRequest { stack, name } = request.into_inner();
         let command = Command::ForgetVolume { stack, name };
@@ -134,7 +120,7 @@ impl Stacks for StacksApi {
     async fn watch_stack(
         &self,
         request: Request<v1::WatchStackRequest>,
-    ) -> Result<Response<Self::WatchStackStream>, Status> {
+    ) -> Reply<Responses<v1::WatchStackResponse>> {
         let context = self.context.clone();
         let caller = Caller::of(request.extensions())?;
         let name = request.into_inner().stack;
@@ -149,7 +135,7 @@ impl Stacks for StacksApi {
             // An error means that the reader is gone too.
             let _ = sender.send(Err(end.into())).await;
         });
-        Ok(Response::new(ReceiverStream::new(answers)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
     }
 }
 

@@ -3,7 +3,9 @@
 
 use controller_core::forecast::{Forecast, Move, forecast};
 use controller_core::{Availability, Command, ServiceId, State, TaskId, explain, schedule};
-use proto::v1::{self, plan_service_request::Change, steer_server::Steer};
+use proto::v1::plan_service_request::Change;
+use proto::v1::steer_server::Steer;
+use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use super::node::find as find_node;
@@ -35,7 +37,7 @@ impl Steer for SteerApi {
     async fn list_revisions(
         &self,
         request: Request<v1::ListRevisionsRequest>,
-    ) -> Result<Response<v1::ListRevisionsResponse>, Status> {
+    ) -> Reply<v1::ListRevisionsResponse> {
         let state = self.context.store.state();
         let mut revisions = convert::revisions(find_service(&state, &request.get_ref().service)?);
         if !Caller::of(request.extensions())?.sees_env(&state) {
@@ -47,7 +49,7 @@ impl Steer for SteerApi {
     async fn roll_back_service(
         &self,
         request: Request<v1::RollBackServiceRequest>,
-    ) -> Result<Response<v1::RollBackServiceResponse>, Status> {
+    ) -> Reply<v1::RollBackServiceResponse> {
         let caller = Caller::of(request.extensions())?;
         let store = &self.context.store;
         let state = store.state();
@@ -96,7 +98,7 @@ impl Steer for SteerApi {
     async fn promote_service(
         &self,
         request: Request<v1::PromoteServiceRequest>,
-    ) -> Result<Response<v1::PromoteServiceResponse>, Status> {
+    ) -> Reply<v1::PromoteServiceResponse> {
         let caller = Caller::of(request.extensions())?;
         let store = &self.context.store;
         let state = store.state();
@@ -113,7 +115,7 @@ impl Steer for SteerApi {
     async fn rebalance_service(
         &self,
         request: Request<v1::RebalanceServiceRequest>,
-    ) -> Result<Response<v1::RebalanceServiceResponse>, Status> {
+    ) -> Reply<v1::RebalanceServiceResponse> {
         let caller = Caller::of(request.extensions())?;
         let store = &self.context.store;
         let name = request.into_inner().service;
@@ -128,10 +130,7 @@ impl Steer for SteerApi {
         Ok(Response::new(v1::RebalanceServiceResponse { service, moves }))
     }
 
-    async fn plan_service(
-        &self,
-        request: Request<v1::PlanServiceRequest>,
-    ) -> Result<Response<v1::PlanServiceResponse>, Status> {
+    async fn plan_service(&self, request: Request<v1::PlanServiceRequest>) -> Reply<v1::PlanServiceResponse> {
         let state = self.context.store.state();
         let caller = Caller::of(request.extensions())?;
         let command = planned(&self.context, &state, &caller, request.into_inner()).await?;
@@ -147,7 +146,7 @@ impl Steer for SteerApi {
     async fn explain_service(
         &self,
         request: Request<v1::ExplainServiceRequest>,
-    ) -> Result<Response<v1::ExplainServiceResponse>, Status> {
+    ) -> Reply<v1::ExplainServiceResponse> {
         let state = self.context.store.state();
         let name = request.into_inner().service;
         let service = find_service(&state, &name)?;
@@ -170,10 +169,7 @@ impl Steer for SteerApi {
         }))
     }
 
-    async fn update_node(
-        &self,
-        request: Request<v1::UpdateNodeRequest>,
-    ) -> Result<Response<v1::UpdateNodeResponse>, Status> {
+    async fn update_node(&self, request: Request<v1::UpdateNodeRequest>) -> Reply<v1::UpdateNodeResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let store = &self.context.store;
@@ -193,10 +189,7 @@ impl Steer for SteerApi {
         Ok(Response::new(v1::UpdateNodeResponse { node }))
     }
 
-    async fn remove_node(
-        &self,
-        request: Request<v1::RemoveNodeRequest>,
-    ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
+    async fn remove_node(&self, request: Request<v1::RemoveNodeRequest>) -> Reply<v1::RemoveNodeResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let state = self.context.store.state();
@@ -212,7 +205,7 @@ impl Steer for SteerApi {
     async fn set_lost_after(
         &self,
         request: Request<v1::SetLostAfterRequest>,
-    ) -> Result<Response<v1::SetLostAfterResponse>, Status> {
+    ) -> Reply<v1::SetLostAfterResponse> {
         let caller = Caller::of(request.extensions())?;
         let command = Command::SetLostAfter { seconds: request.into_inner().seconds };
         self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
@@ -222,17 +215,14 @@ impl Steer for SteerApi {
     async fn set_strict_defaults(
         &self,
         request: Request<v1::SetStrictDefaultsRequest>,
-    ) -> Result<Response<v1::SetStrictDefaultsResponse>, Status> {
+    ) -> Reply<v1::SetStrictDefaultsResponse> {
         let caller = Caller::of(request.extensions())?;
         let command = Command::SetStrictDefaults { strict: request.into_inner().strict };
         self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetStrictDefaultsResponse {}))
     }
 
-    async fn set_underlay(
-        &self,
-        request: Request<v1::SetUnderlayRequest>,
-    ) -> Result<Response<v1::SetUnderlayResponse>, Status> {
+    async fn set_underlay(&self, request: Request<v1::SetUnderlayRequest>) -> Reply<v1::SetUnderlayResponse> {
         let caller = Caller::of(request.extensions())?;
         let change = convert::underlay::change(request.get_ref()).map_err(ApiError::from)?;
         self.context
@@ -246,7 +236,7 @@ impl Steer for SteerApi {
     async fn set_certificate_expiry(
         &self,
         request: Request<v1::SetCertificateExpiryRequest>,
-    ) -> Result<Response<v1::SetCertificateExpiryResponse>, Status> {
+    ) -> Reply<v1::SetCertificateExpiryResponse> {
         let caller = Caller::of(request.extensions())?;
         let command = Command::SetAbsence { hours: request.into_inner().hours };
         self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;

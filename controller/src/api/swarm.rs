@@ -5,7 +5,8 @@ use std::time::Duration;
 use controller_core::object::{SwarmChange, SwarmNetworks};
 use controller_core::reconcile::reaper::HISTORY;
 use controller_core::{Command, Node, NodeId, Refusal, SpecError};
-use proto::v1::{self, swarm_server::Swarm};
+use proto::v1::swarm_server::Swarm;
+use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use super::controller::spare;
@@ -29,10 +30,7 @@ pub(crate) struct SwarmApi(pub(crate) Context);
 
 #[tonic::async_trait]
 impl Swarm for SwarmApi {
-    async fn get_swarm(
-        &self,
-        _: Request<v1::GetSwarmRequest>,
-    ) -> Result<Response<v1::GetSwarmResponse>, Status> {
+    async fn get_swarm(&self, _: Request<v1::GetSwarmRequest>) -> Reply<v1::GetSwarmResponse> {
         let state = self.0.store.state();
         let cluster = state.cluster().ok_or(ApiError::NotLeading)?;
         let swarm = &cluster.swarm;
@@ -59,10 +57,7 @@ impl Swarm for SwarmApi {
         }))
     }
 
-    async fn update_swarm(
-        &self,
-        request: Request<v1::UpdateSwarmRequest>,
-    ) -> Result<Response<v1::UpdateSwarmResponse>, Status> {
+    async fn update_swarm(&self, request: Request<v1::UpdateSwarmRequest>) -> Reply<v1::UpdateSwarmResponse> {
         let caller = Caller::of(request.extensions())?;
         update(&self.0, &caller, request.into_inner()).await?;
         Ok(Response::new(v1::UpdateSwarmResponse {}))
@@ -71,7 +66,7 @@ impl Swarm for SwarmApi {
     async fn show_join_tokens(
         &self,
         request: Request<v1::ShowJoinTokensRequest>,
-    ) -> Result<Response<v1::ShowJoinTokensResponse>, Status> {
+    ) -> Reply<v1::ShowJoinTokensResponse> {
         let caller = Caller::of(request.extensions())?;
         let context = &self.0;
         let read =
@@ -101,7 +96,7 @@ impl Swarm for SwarmApi {
     async fn set_node_role(
         &self,
         request: Request<v1::SetNodeRoleRequest>,
-    ) -> Result<Response<v1::SetNodeRoleResponse>, Status> {
+    ) -> Reply<v1::SetNodeRoleResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::SetNodeRoleRequest { node, manager, controller } = request.into_inner();
         let state = self.0.store.state();

@@ -13,7 +13,8 @@ use controller_core::{Command, Refusal, Service, ServiceSpec};
 use futures::StreamExt as _;
 use proto::v1::change_trust_policy_request::Change as Asked;
 use proto::v1::image_trust_client::ImageTrustClient;
-use proto::v1::{self, trust_server::Trust};
+use proto::v1::trust_server::Trust;
+use proto::{Reply, v1};
 use signatures::Signature;
 use tonic::{Request, Response, Status};
 
@@ -36,17 +37,14 @@ pub(crate) struct TrustApi(pub(crate) Context);
 
 #[tonic::async_trait]
 impl Trust for TrustApi {
-    async fn get_trust_policy(
-        &self,
-        _: Request<v1::GetTrustPolicyRequest>,
-    ) -> Result<Response<v1::TrustPolicy>, Status> {
+    async fn get_trust_policy(&self, _: Request<v1::GetTrustPolicyRequest>) -> Reply<v1::TrustPolicy> {
         Ok(Response::new(self.0.store.state().trust_policy().into()))
     }
 
     async fn change_trust_policy(
         &self,
         request: Request<v1::ChangeTrustPolicyRequest>,
-    ) -> Result<Response<v1::ChangeTrustPolicyResponse>, Status> {
+    ) -> Reply<v1::ChangeTrustPolicyResponse> {
         let caller = Caller::of(request.extensions())?;
         let change = checked(request.into_inner().change).map_err(Status::invalid_argument)?;
         if matches!(change, Change::SetRule(_)) {
@@ -64,10 +62,7 @@ impl Trust for TrustApi {
         Ok(Response::new(v1::ChangeTrustPolicyResponse { violations }))
     }
 
-    async fn verify_image(
-        &self,
-        request: Request<v1::VerifyImageRequest>,
-    ) -> Result<Response<v1::ImageVerdict>, Status> {
+    async fn verify_image(&self, request: Request<v1::VerifyImageRequest>) -> Reply<v1::ImageVerdict> {
         let v1::VerifyImageRequest { image, auth } = request.into_inner();
         container_spec::image::parse(&image)
             .map_err(|rule| Status::invalid_argument(format!("image: {rule}")))?;

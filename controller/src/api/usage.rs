@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use controller_core::{Controller, SpecError};
 use futures::StreamExt as _;
-use futures::stream::BoxStream;
-use proto::v1::usage_feed_server::{UsageFeed, UsageFeedServer};
-use proto::v1::usage_server::{Usage, UsageServer};
-use proto::v1::{self, usage_client::UsageClient, usage_feed_client::UsageFeedClient};
+use proto::v1::usage_client::UsageClient;
+use proto::v1::usage_feed_client::UsageFeedClient;
+use proto::v1::usage_feed_server::UsageFeed;
+use proto::v1::usage_server::Usage;
+use proto::{Reply, Responses, Streaming, v1};
 use tonic::metadata::MetadataValue;
 use tonic::service::Routes;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use crate::context::Context;
 use crate::error::ApiError;
@@ -22,9 +23,13 @@ const MAX_FEED_MESSAGE_BYTES: usize = 32 << 20;
 
 /// Adds both services to `routes`.
 pub(crate) fn add_to(routes: Routes, context: &Context) -> Routes {
-    routes
-        .add_service(UsageServer::new(UsageApi(context.clone())))
-        .add_service(UsageFeedServer::new(UsageApi(context.clone())))
+    proto::routes(
+        routes,
+        [
+            v1::usage_server::service(UsageApi(context.clone())),
+            v1::usage_feed_server::service(UsageApi(context.clone())),
+        ],
+    )
 }
 
 struct UsageApi(Context);
@@ -36,10 +41,7 @@ fn known_kind(kind: i32) -> Result<v1::UsageKind, ApiError> {
 
 #[tonic::async_trait]
 impl Usage for UsageApi {
-    async fn list_usage(
-        &self,
-        request: Request<v1::ListUsageRequest>,
-    ) -> Result<Response<v1::ListUsageResponse>, Status> {
+    async fn list_usage(&self, request: Request<v1::ListUsageRequest>) -> Reply<v1::ListUsageResponse> {
         let v1::ListUsageRequest { kind, service } = request.into_inner();
         let state = self.0.store.state();
         let service = (!service.is_empty()).then(|| super::task::service_id(&state, &service)).transpose()?;
@@ -51,7 +53,7 @@ impl Usage for UsageApi {
     async fn get_usage_history(
         &self,
         request: Request<v1::GetUsageHistoryRequest>,
-    ) -> Result<Response<v1::GetUsageHistoryResponse>, Status> {
+    ) -> Reply<v1::GetUsageHistoryResponse> {
         known_kind(request.get_ref().kind)?;
         Ok(Response::new(self.0.usage.history(request.into_inner()).await?))
     }
@@ -59,12 +61,10 @@ impl Usage for UsageApi {
 
 #[tonic::async_trait]
 impl UsageFeed for UsageApi {
-    type FollowUsageStream = BoxStream<'static, Result<v1::FollowUsageResponse, Status>>;
-
     async fn follow_usage(
         &self,
         _: Request<v1::FollowUsageRequest>,
-    ) -> Result<Response<Self::FollowUsageStream>, Status> {
+    ) -> Reply<Responses<v1::FollowUsageResponse>> {
         let closing = self.0.closing.clone();
         let mut status = self.0.store.status_changes();
         let end = async move {

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use controller_core::{ADMIN, Command, SpecError, State, User, UserId, UserRole};
-use proto::v1::{self, users_server::Users};
-use tonic::{Request, Response, Status};
+use proto::v1::users_server::Users;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use crate::ca::{PeerName, Role, VerifiedRequest};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
-use crate::convert;
 use crate::error::ApiError;
-use crate::host_access;
+use crate::{convert, host_access};
 
 /// Life of a certificate when nobody says, and the longest, in days.
 const DAYS: u32 = 90;
@@ -39,10 +39,7 @@ impl UsersApi {
 
 #[tonic::async_trait]
 impl Users for UsersApi {
-    async fn create_user(
-        &self,
-        request: Request<v1::CreateUserRequest>,
-    ) -> Result<Response<v1::CreateUserResponse>, Status> {
+    async fn create_user(&self, request: Request<v1::CreateUserRequest>) -> Reply<v1::CreateUserResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let state = self.context.store.state();
@@ -57,10 +54,7 @@ impl Users for UsersApi {
         Ok(Response::new(v1::CreateUserResponse { user: Some(to_wire(&state, &user)), chain_der }))
     }
 
-    async fn update_user(
-        &self,
-        request: Request<v1::UpdateUserRequest>,
-    ) -> Result<Response<v1::UpdateUserResponse>, Status> {
+    async fn update_user(&self, request: Request<v1::UpdateUserRequest>) -> Reply<v1::UpdateUserResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let state = self.context.store.state();
@@ -78,30 +72,21 @@ impl Users for UsersApi {
         Ok(Response::new(v1::UpdateUserResponse { user: Some(to_wire(&state, &user)), chain_der }))
     }
 
-    async fn remove_user(
-        &self,
-        request: Request<v1::RemoveUserRequest>,
-    ) -> Result<Response<v1::RemoveUserResponse>, Status> {
+    async fn remove_user(&self, request: Request<v1::RemoveUserRequest>) -> Reply<v1::RemoveUserResponse> {
         let caller = Caller::of(request.extensions())?;
         let command = Command::RemoveUser { name: request.into_inner().name };
         self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveUserResponse {}))
     }
 
-    async fn list_users(
-        &self,
-        _: Request<v1::ListUsersRequest>,
-    ) -> Result<Response<v1::ListUsersResponse>, Status> {
+    async fn list_users(&self, _: Request<v1::ListUsersRequest>) -> Reply<v1::ListUsersResponse> {
         let state = self.context.store.state();
         let mut users: Vec<_> = state.users().map(|user| to_wire(&state, user)).collect();
         users.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListUsersResponse { users }))
     }
 
-    async fn renew_user(
-        &self,
-        request: Request<v1::RenewUserRequest>,
-    ) -> Result<Response<v1::RenewUserResponse>, Status> {
+    async fn renew_user(&self, request: Request<v1::RenewUserRequest>) -> Reply<v1::RenewUserResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let id = Some(caller.id()).filter(|user| *user != ADMIN).and_then(|user| user.parse().ok());
@@ -111,10 +96,7 @@ impl Users for UsersApi {
         Ok(Response::new(v1::RenewUserResponse { chain_der }))
     }
 
-    async fn check_user(
-        &self,
-        request: Request<v1::CheckUserRequest>,
-    ) -> Result<Response<v1::CheckUserResponse>, Status> {
+    async fn check_user(&self, request: Request<v1::CheckUserRequest>) -> Reply<v1::CheckUserResponse> {
         let v1::CheckUserRequest { user, service } = request.into_inner();
         let state = self.context.store.state();
         let user = state.user_by_name(&user).ok_or_else(|| ApiError::unknown(&state, "user", &user))?;
@@ -135,10 +117,7 @@ impl Users for UsersApi {
         Ok(Response::new(v1::CheckUserResponse { reasons }))
     }
 
-    async fn list_audit(
-        &self,
-        request: Request<v1::ListAuditRequest>,
-    ) -> Result<Response<v1::ListAuditResponse>, Status> {
+    async fn list_audit(&self, request: Request<v1::ListAuditRequest>) -> Reply<v1::ListAuditResponse> {
         let v1::ListAuditRequest { limit, user, before } = request.into_inner();
         let limit = match usize::try_from(limit) {
             Ok(0) | Err(_) => ENTRIES,

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use controller_core::{Convergence, ServiceId, State, Timestamp, convergence};
-use proto::v1;
+use proto::{Responses, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::Instrument as _;
 
-use super::{Answers, service, task};
+use super::{service, task};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -26,7 +26,7 @@ pub(super) fn open(
     context: &Context,
     caller: &Caller,
     request: &v1::WatchServiceRequest,
-) -> Result<Answers<v1::WatchServiceResponse>, ApiError> {
+) -> Result<Responses<v1::WatchServiceResponse>, ApiError> {
     let id = task::service_id(&context.store.state(), &request.service)?;
     let (sender, answers) = mpsc::channel(1);
     let context = context.clone();
@@ -45,7 +45,7 @@ pub(super) fn open(
         }
     };
     tokio::spawn(watch.in_current_span());
-    Ok(ReceiverStream::new(answers))
+    Ok(Box::pin(ReceiverStream::new(answers)))
 }
 
 async fn run(

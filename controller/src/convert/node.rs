@@ -3,6 +3,7 @@
 
 use controller_core::{DISK_FULL, NodeDescription, SpecError, TaskStatus, Timestamp};
 use proto::v1;
+use sha2::{Digest as _, Sha256};
 
 use super::{broken, generic, spec::resources_from_wire, state};
 
@@ -58,7 +59,7 @@ pub(crate) fn description(register: v1::Register, now: Timestamp) -> Result<Node
         cannot_back_up: register.cannot_back_up,
         host_id: match register.host_secret.as_str() {
             "" => String::new(),
-            secret => crate::ca::fingerprint(secret.as_bytes()),
+            secret => hex::encode(Sha256::digest(secret)),
         },
         // The session finds these out.
         public_address: None,

@@ -7,7 +7,8 @@ use std::ops::Bound;
 use container_spec::image::{is_digest, pinned};
 use controller_core::registry::{Access, Change, Edit, Manifest, Repository, Token, copies};
 use controller_core::{Command, Node, NodeId, State, peers};
-use proto::v1::{self, catalog_server::Catalog};
+use proto::v1::catalog_server::Catalog;
+use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::ca::hash_secret;
@@ -21,8 +22,6 @@ use crate::grant::Grant;
 const SPARE_TARGETS: usize = 2;
 /// Of the manifests that share a blob, those whose holders are named.
 const MAX_MANIFESTS_PER_BLOB: usize = 64;
-
-type Reply<T> = Result<Response<T>, Status>;
 
 /// Serves the Catalog service.
 #[derive(Clone, Debug)]

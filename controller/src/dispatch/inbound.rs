@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use controller_core::{Command, NodeDescription, NodeId, State, TaskStatus};
 use parking_lot::Mutex;
-use proto::v1::{self, session_request::Message as Up};
+use proto::v1::session_request::Message as Up;
+use proto::{Streaming, v1};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use crate::clock::clock;
 use crate::context::Context;

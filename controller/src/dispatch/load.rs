@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use controller_core::{NodeId, steering};
-use proto::v1::{self, load_server::Load};
+use proto::v1::load_server::Load;
+use proto::{Reply, Responses, Streaming, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::DispatchApi;
 use crate::clock::clock;
@@ -17,12 +18,10 @@ use crate::steering::propose;
 
 #[tonic::async_trait]
 impl Load for DispatchApi {
-    type ReportLoadStream = ReceiverStream<Result<v1::LoadQuery, Status>>;
-
     async fn report_load(
         &self,
         request: Request<Streaming<v1::LoadReport>>,
-    ) -> Result<Response<Self::ReportLoadStream>, Status> {
+    ) -> Reply<Responses<v1::LoadQuery>> {
         let context = self.context.clone();
         let node = known_node(&context, request.extensions())?;
         if !context.store.status().leading {
@@ -38,7 +37,7 @@ impl Load for DispatchApi {
                 _ = status.wait_for(|status| !status.leading) => {}
             }
         });
-        Ok(Response::new(ReceiverStream::new(queries)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(queries))))
     }
 }
 

@@ -4,15 +4,16 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller_core::Cluster;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::control::{HEARTBEAT, LEASE};
-use controller_core::{Command, NodeDescription, NodeId, State};
-use proto::v1::{self, session_request::Message as Up, session_response::Message as Down};
+use controller_core::{Cluster, Command, NodeDescription, NodeId, State};
+use proto::v1::session_request::Message as Up;
+use proto::v1::session_response::Message as Down;
+use proto::{Responses, Streaming, v1};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Status};
 use tracing::Instrument as _;
 
 use super::registry::{Registration, Sessions};
@@ -36,7 +37,7 @@ pub(super) fn open(
     sessions: &Arc<Sessions>,
     node: NodeId,
     request: Request<Streaming<v1::SessionRequest>>,
-) -> Result<ReceiverStream<Result<v1::SessionResponse, Status>>, ApiError> {
+) -> Result<Responses<v1::SessionResponse>, ApiError> {
     if !context.store.status().leading {
         return Err(ApiError::NotLeading);
     }
@@ -60,7 +61,7 @@ pub(super) fn open(
     };
     // Not in the span of the call: a session lasts for days.
     tokio::spawn(session.instrument(tracing::info_span!(parent: None, "session", %node)));
-    Ok(ReceiverStream::new(answers))
+    Ok(Box::pin(ReceiverStream::new(answers)))
 }
 
 async fn run(

@@ -2,19 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use controller_core::command::{VolumeChange, protection::ProtectionChange};
+use controller_core::command::VolumeChange;
+use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, NodeId, State, cluster_volume, try_apply};
-use proto::v1::{self, volume_assignment::Role, volume_reports_server::VolumeReports};
-use tonic::{Request, Response, Status};
+use proto::v1::volume_assignment::Role;
+use proto::v1::volume_reports_server::VolumeReports;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use super::DispatchApi;
 use crate::ca::Ca;
 use crate::clock::clock;
 use crate::context::known_node;
-use crate::convert::{self, cluster_volume::milliseconds};
+use crate::convert::cluster_volume::milliseconds;
 use crate::error::ApiError;
 use crate::grant::{self, Grant};
-use crate::{protection, registry_login};
+use crate::{convert, protection, registry_login};
 
 /// What one session has been told.
 #[derive(Default)]
@@ -80,7 +83,7 @@ impl VolumeReports for DispatchApi {
     async fn report_volumes(
         &self,
         request: Request<v1::ReportVolumesRequest>,
-    ) -> Result<Response<v1::ReportVolumesResponse>, Status> {
+    ) -> Reply<v1::ReportVolumesResponse> {
         let node = known_node(&self.context, request.extensions())?;
         let reports = convert::volume_reports(request.into_inner().reports).map_err(ApiError::from)?;
         let command =
@@ -92,10 +95,7 @@ impl VolumeReports for DispatchApi {
         Ok(Response::new(v1::ReportVolumesResponse {}))
     }
 
-    async fn report_trash(
-        &self,
-        request: Request<v1::ReportTrashRequest>,
-    ) -> Result<Response<v1::ReportTrashResponse>, Status> {
+    async fn report_trash(&self, request: Request<v1::ReportTrashRequest>) -> Reply<v1::ReportTrashResponse> {
         let node = known_node(&self.context, request.extensions())?;
         let trash = convert::inventory::trash(request.into_inner());
         protection::record(&self.context, ProtectionChange::Trash { node, trash }).await?;
@@ -105,7 +105,7 @@ impl VolumeReports for DispatchApi {
     async fn renew_volume_leases(
         &self,
         request: Request<v1::RenewVolumeLeasesRequest>,
-    ) -> Result<Response<v1::RenewVolumeLeasesResponse>, Status> {
+    ) -> Reply<v1::RenewVolumeLeasesResponse> {
         let node = known_node(&self.context, request.extensions())?;
         // Another leader may have written a fence.
         if !self.context.store.read().await {

@@ -7,7 +7,8 @@
 use std::time::SystemTime;
 
 use controller_core::{Command, Event, Release};
-use proto::v1::{self, controller_entry_server::ControllerEntry};
+use proto::v1::controller_entry_server::ControllerEntry;
+use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::ca::{PeerName, Role, VerifiedRequest, hash_secret};
@@ -43,14 +44,11 @@ impl EntryApi {
 
 #[tonic::async_trait]
 impl ControllerEntry for EntryApi {
-    async fn admit(&self, request: Request<v1::AdmitRequest>) -> Result<Response<v1::AdmitResponse>, Status> {
+    async fn admit(&self, request: Request<v1::AdmitRequest>) -> Reply<v1::AdmitResponse> {
         Ok(Response::new(admit(&self.context, request.into_inner()).await?))
     }
 
-    async fn get_keys(
-        &self,
-        request: Request<v1::GetKeysRequest>,
-    ) -> Result<Response<v1::GetKeysResponse>, Status> {
+    async fn get_keys(&self, request: Request<v1::GetKeysRequest>) -> Reply<v1::GetKeysResponse> {
         let number = self.caller(request.extensions())?;
         let authority = serde_json::to_vec(&self.context.ca.export());
         let authority = authority.map_err(|error| Status::internal(error.to_string()))?;
@@ -58,10 +56,7 @@ impl ControllerEntry for EntryApi {
         Ok(Response::new(v1::GetKeysResponse { authority, incarnation: self.context.own.incarnation }))
     }
 
-    async fn describe(
-        &self,
-        request: Request<v1::DescribeRequest>,
-    ) -> Result<Response<v1::DescribeResponse>, Status> {
+    async fn describe(&self, request: Request<v1::DescribeRequest>) -> Reply<v1::DescribeResponse> {
         let number = self.caller(request.extensions())?;
         let v1::DescribeRequest { name, address, root, generation, version } = request.into_inner();
         let release = Release { version, generation };
@@ -70,10 +65,7 @@ impl ControllerEntry for EntryApi {
         Ok(Response::new(v1::DescribeResponse {}))
     }
 
-    async fn get_position(
-        &self,
-        request: Request<v1::GetPositionRequest>,
-    ) -> Result<Response<v1::GetPositionResponse>, Status> {
+    async fn get_position(&self, request: Request<v1::GetPositionRequest>) -> Reply<v1::GetPositionResponse> {
         self.caller(request.extensions())?;
         let group = self.context.store.group();
         Ok(Response::new(v1::GetPositionResponse { term: group.last_term, index: group.last_index }))

@@ -8,7 +8,6 @@ use proto::v1::raft_client::RaftClient;
 use proto::v1::{RaftMessages, RaftSnapshotPiece};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use super::{ADDRESS, INCARNATION};
@@ -59,7 +58,7 @@ pub(super) async fn run(
 
 struct Link<'a> {
     number: u64,
-    client: RaftClient<Channel>,
+    client: RaftClient,
     store: &'a Store,
     own: &'a Own,
 }
@@ -109,7 +108,7 @@ impl Link<'_> {
     }
 }
 
-async fn send_snapshot(number: u64, mut client: RaftClient<Channel>, message: Vec<u8>, own: Own) -> bool {
+async fn send_snapshot(number: u64, mut client: RaftClient, message: Vec<u8>, own: Own) -> bool {
     let bytes = message.len();
     let pieces = (0..bytes.div_ceil(PIECE)).map(move |piece| {
         let end = bytes.min((piece + 1) * PIECE);

@@ -1,8 +1,9 @@
 //! The NodeEntry service: what a node asks for itself while it joins, and when it has been promoted.
 
 use controller_core::{Availability, Command, Node, NodeStatus};
-use proto::v1::{self, node_entry_server::NodeEntry};
-use tonic::{Request, Response, Status};
+use proto::v1::node_entry_server::NodeEntry;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use crate::clock::clock;
 use crate::context::{Context, known_node};
@@ -40,7 +41,7 @@ impl NodeEntry for NodeEntryApi {
     async fn complete_join(
         &self,
         request: Request<v1::CompleteJoinRequest>,
-    ) -> Result<Response<v1::CompleteJoinResponse>, Status> {
+    ) -> Reply<v1::CompleteJoinResponse> {
         let node = self.newcomer(request.extensions())?;
         let wanted = convert::availability(request.into_inner().availability).map_err(ApiError::from)?;
         if wanted != Availability::Active {
@@ -56,18 +57,12 @@ impl NodeEntry for NodeEntryApi {
         Ok(Response::new(v1::CompleteJoinResponse { is_manager: node.promoted }))
     }
 
-    async fn check_join(
-        &self,
-        request: Request<v1::CheckJoinRequest>,
-    ) -> Result<Response<v1::GetNodeHealthResponse>, Status> {
+    async fn check_join(&self, request: Request<v1::CheckJoinRequest>) -> Reply<v1::GetNodeHealthResponse> {
         let id = known_node(&self.0, request.extensions())?;
         Ok(Response::new(crate::node_health::describe(&self.0, id, true).await))
     }
 
-    async fn cancel_join(
-        &self,
-        request: Request<v1::CancelJoinRequest>,
-    ) -> Result<Response<v1::CancelJoinResponse>, Status> {
+    async fn cancel_join(&self, request: Request<v1::CancelJoinRequest>) -> Reply<v1::CancelJoinResponse> {
         let node = self.newcomer(request.extensions())?;
         if node.promoted {
             self.propose(Command::DemoteNode { id: node.id }).await?;
@@ -79,7 +74,7 @@ impl NodeEntry for NodeEntryApi {
     async fn create_controller_token(
         &self,
         request: Request<v1::CreateControllerTokenRequest>,
-    ) -> Result<Response<v1::CreateControllerTokenResponse>, Status> {
+    ) -> Reply<v1::CreateControllerTokenResponse> {
         let node = self.caller(request.extensions())?;
         if !node.promoted {
             return Err(ApiError::Denied(format!("node {} is not a manager", node.name)).into());

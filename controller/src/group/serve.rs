@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use proto::v1::{
-    RaftMessages, RaftMessagesResponse, RaftSnapshotPiece, RaftSnapshotResponse, raft_server::Raft,
-};
-use tonic::{Request, Response, Status, Streaming};
+use proto::v1::raft_server::Raft;
+use proto::v1::{RaftMessages, RaftMessagesResponse, RaftSnapshotPiece, RaftSnapshotResponse};
+use proto::{Reply, Streaming};
+use tonic::{Request, Response, Status};
 
 use super::{ADDRESS, INCARNATION, is_over_for};
 use crate::context::Context;
@@ -73,10 +73,7 @@ fn caller<T>(request: &Request<T>) -> u64 {
 
 #[tonic::async_trait]
 impl Raft for RaftApi {
-    async fn messages(
-        &self,
-        request: Request<Streaming<RaftMessages>>,
-    ) -> Result<Response<RaftMessagesResponse>, Status> {
+    async fn messages(&self, request: Request<Streaming<RaftMessages>>) -> Reply<RaftMessagesResponse> {
         self.admit(&request)?;
         let number = caller(&request);
         let mut stream = request.into_inner();
@@ -93,10 +90,7 @@ impl Raft for RaftApi {
         }
     }
 
-    async fn snapshot(
-        &self,
-        request: Request<Streaming<RaftSnapshotPiece>>,
-    ) -> Result<Response<RaftSnapshotResponse>, Status> {
+    async fn snapshot(&self, request: Request<Streaming<RaftSnapshotPiece>>) -> Reply<RaftSnapshotResponse> {
         self.admit(&request)?;
         let mut stream = request.into_inner();
         let mut message = Vec::new();

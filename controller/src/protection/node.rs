@@ -1,8 +1,10 @@
 //! Calls to the nodes that run restic.
 
-use controller_core::{Node, NodeId, State, protection::GENERATION};
-use proto::v1::{self, images_client::ImagesClient, node_backups_client::NodeBackupsClient};
-use tonic::transport::Channel;
+use controller_core::protection::GENERATION;
+use controller_core::{Node, NodeId, State};
+use proto::v1;
+use proto::v1::images_client::ImagesClient;
+use proto::v1::node_backups_client::NodeBackupsClient;
 use tonic::{Code, Status};
 
 use super::refused;
@@ -23,7 +25,7 @@ pub(crate) fn check(node: &Node) -> Result<(), ApiError> {
     }
 }
 
-pub(crate) fn client(context: &Context, node: &Node) -> Result<NodeBackupsClient<Channel>, ApiError> {
+pub(crate) fn client(context: &Context, node: &Node) -> Result<NodeBackupsClient, ApiError> {
     check(node)?;
     Ok(NodeBackupsClient::new(context.nodes.channel(&Destination::of(node))?)
         .max_decoding_message_size(MAX_MESSAGE))

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use controller_core::{Node, NodeId, State};
 use futures::future::try_join_all;
-use proto::v1;
+use proto::{Streaming, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 
 use super::{node, refused};
 use crate::clock::clock;

@@ -12,6 +12,7 @@ use std::task::{Context as TaskContext, Poll};
 
 use controller_core::{Node, State, UserRole};
 use http::header::{HeaderName, HeaderValue};
+use proto::rules::Rpc;
 use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt};
@@ -31,35 +32,9 @@ pub(super) const NODE: HeaderName = HeaderName::from_static("roadstead-node");
 const CONTAINERS_ONLY: HeaderName = HeaderName::from_static("roadstead-containers-only");
 
 /// The gRPC service of an agent's builder.
-pub(super) const BUILDS: &str = "moby.buildkit.v1.Control";
+const BUILDS: &str = "moby.buildkit.v1.Control";
 
-/// The gRPC services of an agent that people may use from afar.
-const SERVICES: [&str; 13] = [
-    BUILDS,
-    "roadstead.v1.NodeControl",
-    "roadstead.v1.Registries",
-    "roadstead.v1.Exec",
-    "roadstead.v1.Volumes",
-    "roadstead.v1.VolumeData",
-    "roadstead.v1.Networks",
-    "roadstead.v1.Images",
-    "roadstead.v1.ImageTrust",
-    "roadstead.v1.Builds",
-    "roadstead.v1.ContainerFiles",
-    "roadstead.v1.ContainerPorts",
-    "roadstead.v1.Events",
-];
-
-/// Whether a gRPC service is an agent's.
-pub(super) fn is_of_a_node(service: &str) -> bool {
-    SERVICES.contains(&service)
-}
-
-fn service(path: &str) -> &str {
-    path.trim_start_matches('/').split('/').next().unwrap_or_default()
-}
-
-/// Puts the passing on in front of the controller's own services.
+/// Forwards the calls that are for a node, and lets the others through.
 #[derive(Clone, Debug)]
 pub(super) struct ForwardLayer(pub(super) Context);
 
@@ -95,15 +70,19 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        if !is_of_a_node(service(request.uri().path())) {
+        let Some(rpc) = Rpc::find(request.uri().path()).filter(|rpc| rpc.is_forwarded_to_node()) else {
             return Box::pin(self.inner.call(request));
-        }
+        };
         let context = self.context.clone();
-        Box::pin(async move { Ok(pass_on(&context, request).await.unwrap_or_else(Status::into_http)) })
+        Box::pin(async move { Ok(forward(&context, rpc, request).await.unwrap_or_else(Status::into_http)) })
     }
 }
 
-async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
+async fn forward(
+    context: &Context,
+    rpc: &Rpc,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Status> {
     let (mut parts, body) = request.into_parts();
     let caller = Caller::of(&parts.extensions)?;
     let name = parts.headers.remove(NODE);
@@ -111,7 +90,7 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
         Status::invalid_argument(format!("this call needs a node: name it in the metadata {NODE}"))
     })?;
     let node = find(&context.store.state(), name)?;
-    if service(parts.uri.path()) == BUILDS {
+    if rpc.service() == BUILDS {
         build::restrict(caller.user(&context.store.state()), &node, &mut parts.headers)?;
     }
     let node = Destination::of(&node);
@@ -145,23 +124,10 @@ fn is_kept_in_containers(caller: &Caller, state: &State) -> bool {
         .is_some_and(|user| user.role < UserRole::Admin && !user.allowed.iter().any(|rule| rule == "exec"))
 }
 
-/// The one node that is called so.
+/// The node with this name, or the only one whose ID begins so.
 fn find(state: &State, name: &str) -> Result<Arc<Node>, ApiError> {
     let mut by_id = state.nodes().filter(|node| !name.is_empty() && node.id.to_string().starts_with(name));
     let unique = || by_id.next().filter(|_| by_id.next().is_none());
     let node = state.node_by_name(name).or_else(unique);
     node.cloned().ok_or_else(|| ApiError::unknown(state, "node", name))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_an_agents_own_services_are_passed_on() {
-        assert!(is_of_a_node(service("/roadstead.v1.NodeControl/ListContainers")));
-        for path in ["/roadstead.v1.Control/ListNodes", "/roadstead.v1.NodeControlX/A", "", "//", "/x"] {
-            assert!(!is_of_a_node(service(path)), "{path}");
-        }
-    }
 }

@@ -10,6 +10,7 @@ use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
 use http::HeaderName;
+use proto::rules::{Consistency, Rpc};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
@@ -25,40 +26,9 @@ use crate::telemetry::current_traceparent;
 /// Metadata of a caller that is content with what any controller knows.
 const STALE: HeaderName = HeaderName::from_static("roadstead-stale");
 /// How long a call waits while a leader is elected.
-const ELECTION: Duration = Duration::from_secs(5);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a call needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Needs {
-    /// Nothing but this controller.
-    Nobody,
-    /// The leader, which knows the newest State.
-    Newest,
-    /// The leader.
-    Leader,
-    /// The leader; without one, this controller says what it knows.
-    LeaderIfAny,
-}
-
-fn needs(path: &str) -> Needs {
-    let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
-    match service.strip_prefix("roadstead.v1.").unwrap_or_default() {
-        "Raft" | "UsageFeed" | "EventFeed" | "DashboardLogins" => Needs::Nobody,
-        "ClusterStatus" if matches!(method, "GetCaller" | "WatchChanges") => Needs::Nobody,
-        "ClusterStatus" | "Usage" => Needs::LeaderIfAny,
-        // Pulls go on without a leader.
-        "Catalog" if matches!(method, "Lookup" | "ResolveGrant") => Needs::LeaderIfAny,
-        // A node deletes what the response leaves out.
-        "Catalog" if method == "SyncCopies" => Needs::Newest,
-        "ControllerEntry" if matches!(method, "GetKeys" | "GetPosition") => Needs::Nobody,
-        service if super::forward::is_of_a_node(&format!("roadstead.v1.{service}")) => Needs::Nobody,
-        "Dispatch" | "Membership" | "Identity" | "ControllerEntry" => Needs::Leader,
-        _ if ["Get", "List", "Watch", "Inspect"].iter().any(|verb| method.starts_with(verb)) => Needs::Newest,
-        _ => Needs::Leader,
-    }
-}
-
-/// Puts the passing on in front of the controller's own services.
+/// Forwards calls to the leader, as their declared consistency requires.
 #[derive(Clone, Debug)]
 pub(super) struct LeadLayer(pub(super) Context);
 
@@ -94,13 +64,16 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let needs = needs(request.uri().path());
-        let stale = needs != Needs::Leader && request.headers().contains_key(STALE);
-        // A follower does not know which controllers are down, and would call the cluster healthy.
-        let is_for_leader =
-            ["/GetStatus", "/GetNodeHealth"].iter().any(|method| request.uri().path().ends_with(method))
-                && self.context.store.status().leader.is_some();
-        if needs == Needs::Nobody || stale && !is_for_leader {
+        let consistency = Rpc::find(request.uri().path()).map_or(Consistency::Leader, |rpc| rpc.consistency);
+        let accepts_stale = request.headers().contains_key(STALE);
+        let is_answered_here = match consistency {
+            Consistency::Local => true,
+            Consistency::Linearizable | Consistency::PreferLeader => accepts_stale,
+            Consistency::LeaderView => accepts_stale && self.context.store.status().leader.is_none(),
+            Consistency::Leader | Consistency::Unspecified => false,
+        };
+        let works_without_leader = matches!(consistency, Consistency::PreferLeader | Consistency::LeaderView);
+        if is_answered_here {
             return Box::pin(self.inner.call(request));
         }
         let context = self.context.clone();
@@ -108,12 +81,13 @@ where
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
         Box::pin(async move {
-            match settle(&context, needs, request.extensions().get::<Forwarded>().is_some()).await {
+            match find_leader(&context, consistency, request.extensions().get::<Forwarded>().is_some()).await
+            {
                 Ok(None) => inner.call(request).await,
                 Ok(Some(leader)) => {
-                    Ok(pass_on(&context, &leader, request).await.unwrap_or_else(Status::into_http))
+                    Ok(forward(&context, &leader, request).await.unwrap_or_else(Status::into_http))
                 }
-                Err(ApiError::NoLeader) if needs == Needs::LeaderIfAny => inner.call(request).await,
+                Err(ApiError::NoLeader) if works_without_leader => inner.call(request).await,
                 Err(error) => Ok(Status::from(error).into_http()),
             }
         })
@@ -121,12 +95,16 @@ where
 }
 
 /// Who is to serve the call: this controller (`None`), or the leader.
-async fn settle(context: &Context, needs: Needs, forwarded: bool) -> Result<Option<Destination>, ApiError> {
+async fn find_leader(
+    context: &Context,
+    consistency: Consistency,
+    forwarded: bool,
+) -> Result<Option<Destination>, ApiError> {
     let mut status = context.store.status_changes();
     let decided = async {
         loop {
             let now = *status.borrow_and_update();
-            if now.leading && (needs == Needs::Leader || context.store.read().await) {
+            if now.leading && (consistency == Consistency::Leader || context.store.read().await) {
                 return Ok(None);
             }
             if forwarded && !now.leading {
@@ -143,10 +121,10 @@ async fn settle(context: &Context, needs: Needs, forwarded: bool) -> Result<Opti
             }
         }
     };
-    timeout(ELECTION, decided).await.unwrap_or(Err(ApiError::NoLeader))
+    timeout(ELECTION_TIMEOUT, decided).await.unwrap_or(Err(ApiError::NoLeader))
 }
 
-async fn pass_on(
+async fn forward(
     context: &Context,
     leader: &Destination,
     request: http::Request<Body>,
@@ -175,24 +153,6 @@ fn broken(error: &(dyn std::error::Error + 'static)) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn questions_want_the_newest_state_and_everything_else_the_leader() {
-        for (path, expected) in [
-            ("/roadstead.v1.Control/ListServices", Needs::Newest),
-            ("/roadstead.v1.Control/GetCluster", Needs::Newest),
-            ("/roadstead.v1.Control/CreateService", Needs::Leader),
-            ("/roadstead.v1.Dispatch/Session", Needs::Leader),
-            ("/roadstead.v1.Identity/Issue", Needs::Leader),
-            ("/roadstead.v1.ControllerEntry/Admit", Needs::Leader),
-            ("/roadstead.v1.ControllerEntry/GetKeys", Needs::Nobody),
-            ("/roadstead.v1.Raft/Messages", Needs::Nobody),
-            ("/roadstead.v1.NodeControl/ListContainers", Needs::Nobody),
-            ("", Needs::Leader),
-        ] {
-            assert_eq!(needs(path), expected, "{path}");
-        }
-    }
 
     #[test]
     fn only_what_never_arrived_may_be_tried_again() {

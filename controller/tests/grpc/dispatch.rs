@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use proto::v1;
 use proto::v1::dispatch_client::DispatchClient;
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
+use proto::{Streaming, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use crate::rig::{Card, Rig, TIMEOUT, create, spec};
 

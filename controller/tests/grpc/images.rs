@@ -47,7 +47,7 @@ fn says(node: &NodeApi, digest: &str, reason: &str) {
 }
 
 async fn update(
-    admin: &mut ControlClient<Channel>,
+    admin: &mut ControlClient,
     spec: v1::ServiceSpec,
     change: impl Fn(&mut v1::UpdateServiceRequest),
 ) -> v1::UpdateServiceResponse {

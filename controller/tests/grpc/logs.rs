@@ -1,9 +1,9 @@
 //! The logs of a service, from the nodes its tasks run on.
 
-use proto::v1;
 use proto::v1::control_client::ControlClient;
+use proto::{Streaming, v1};
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use crate::dispatch::Agent;
 use crate::node_api::{CUT, NodeApi};
@@ -23,7 +23,7 @@ async fn run_tasks(agent: &mut Agent, count: usize) -> Vec<String> {
     ids
 }
 
-async fn running(admin: &mut ControlClient<Channel>, count: u32) {
+async fn running(admin: &mut ControlClient, count: u32) {
     let watch = v1::WatchServiceRequest { service: "web".to_owned(), since_ms: 0 };
     let mut watch = admin.watch_service(watch).await.unwrap().into_inner();
     let done = async { while watch.message().await.unwrap().unwrap().service.unwrap().running != count {} };
@@ -31,7 +31,7 @@ async fn running(admin: &mut ControlClient<Channel>, count: u32) {
 }
 
 async fn logs(
-    admin: &mut ControlClient<Channel>,
+    admin: &mut ControlClient,
     follow: bool,
     tail: Option<u32>,
 ) -> Streaming<v1::ServiceLogsResponse> {

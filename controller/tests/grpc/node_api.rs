@@ -7,19 +7,18 @@ use std::time::Duration;
 
 use futures::Stream;
 use parking_lot::Mutex;
-use proto::v1;
-use proto::v1::node_control_server::{NodeControl, NodeControlServer};
+use proto::v1::node_control_server::NodeControl;
+use proto::{Reply, Responses, Streaming, v1};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use crate::rig::{Card, Rig};
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-type Unary<T> = Result<Response<T>, Status>;
+type Unary<T> = Reply<T>;
 
 /// A line that is not sent: it breaks the stream that comes to it, once.
 pub(crate) const CUT: &[u8] = b"(cut)";
@@ -43,8 +42,10 @@ impl NodeApi {
         let tls = ServerTlsConfig::new()
             .identity(Identity::from_pem(&card.certificate, &card.key))
             .client_ca_root(Certificate::from_pem(rig.ca.root_pem()));
-        let server =
-            Server::builder().tls_config(tls).unwrap().add_service(NodeControlServer::new(self.clone()));
+        let server = Server::builder()
+            .tls_config(tls)
+            .unwrap()
+            .add_routes(v1::node_control_server::service(self.clone()).into());
         tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
         address
     }
@@ -72,14 +73,10 @@ fn no<T>() -> Unary<T> {
 
 #[tonic::async_trait]
 impl NodeControl for NodeApi {
-    type PullImageStream = Answers<v1::PullImageResponse>;
-    type AttachContainerStream = Answers<v1::AttachContainerResponse>;
-    type ContainerLogsStream = Answers<v1::ContainerLogsResponse>;
-
     async fn container_logs(
         &self,
         request: Request<v1::ContainerLogsRequest>,
-    ) -> Unary<Self::ContainerLogsStream> {
+    ) -> Unary<Responses<v1::ContainerLogsResponse>> {
         let request = request.into_inner();
         self.asked.lock().push(request.clone());
         if self.line(&request.container, 0).is_none() {
@@ -122,7 +119,7 @@ impl NodeControl for NodeApi {
     async fn shutdown(&self, _: Request<v1::ShutdownRequest>) -> Unary<v1::ShutdownResponse> {
         no()
     }
-    async fn pull_image(&self, _: Request<v1::PullImageRequest>) -> Unary<Self::PullImageStream> {
+    async fn pull_image(&self, _: Request<v1::PullImageRequest>) -> Unary<Responses<v1::PullImageResponse>> {
         no()
     }
     async fn list_images(&self, _: Request<v1::ListImagesRequest>) -> Unary<v1::ListImagesResponse> {
@@ -151,7 +148,7 @@ impl NodeControl for NodeApi {
     async fn attach_container(
         &self,
         _: Request<Streaming<v1::AttachContainerRequest>>,
-    ) -> Unary<Self::AttachContainerStream> {
+    ) -> Unary<Responses<v1::AttachContainerResponse>> {
         no()
     }
     async fn wait_container(&self, _: Request<v1::WaitContainerRequest>) -> Unary<v1::WaitContainerResponse> {

@@ -115,7 +115,7 @@ impl Rig {
     }
 
     /// The administrator, with the bundle that the server wrote.
-    pub(crate) fn admin(&self) -> ControlClient<Channel> {
+    pub(crate) fn admin(&self) -> ControlClient {
         ControlClient::new(self.admin_channel())
     }
 
@@ -160,7 +160,7 @@ pub(crate) fn spec(name: &str, replicas: u32) -> v1::ServiceSpec {
     v1::ServiceSpec { name: name.to_owned(), replicas, container: Some(container), ..Default::default() }
 }
 
-pub(crate) async fn create(admin: &mut ControlClient<Channel>, spec: v1::ServiceSpec) -> v1::Service {
+pub(crate) async fn create(admin: &mut ControlClient, spec: v1::ServiceSpec) -> v1::Service {
     let request = v1::CreateServiceRequest { spec: Some(spec), ..Default::default() };
     admin.create_service(request).await.unwrap().into_inner().service.unwrap()
 }
@@ -168,7 +168,7 @@ pub(crate) async fn create(admin: &mut ControlClient<Channel>, spec: v1::Service
 /// Reads a service and sends it back with a change. The leader raises its version too, as when a rollout completes, so a
 /// conflict means reading it again.
 pub(crate) async fn update(
-    admin: &mut ControlClient<Channel>,
+    admin: &mut ControlClient,
     name: &str,
     mut change: impl FnMut(&mut v1::UpdateServiceRequest),
 ) -> Result<v1::UpdateServiceResponse, Status> {

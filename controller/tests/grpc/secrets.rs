@@ -8,7 +8,7 @@ use tonic::transport::Channel;
 use crate::dispatch::Agent;
 use crate::rig::{Card, Rig, create as create_service, spec};
 
-fn client(rig: &Rig) -> SecretsClient<Channel> {
+fn client(rig: &Rig) -> SecretsClient {
     let read = |name: &str| std::fs::read_to_string(rig.dir.path().join("admin").join(name)).unwrap();
     let card = Card { certificate: read("cert.pem"), key: read("key.pem") };
     SecretsClient::new(rig.channel(Some(&card)))
@@ -18,7 +18,7 @@ fn value(text: &str) -> Option<v1::FileValue> {
     Some(v1::FileValue { data: text.as_bytes().to_vec() })
 }
 
-async fn keep(client: &mut SecretsClient<Channel>, kind: v1::FileKind, name: &str, text: &str) {
+async fn keep(client: &mut SecretsClient, kind: v1::FileKind, name: &str, text: &str) {
     let request = v1::CreateFileRequest {
         kind: kind.into(),
         name: name.to_owned(),

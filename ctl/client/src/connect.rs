@@ -19,26 +19,27 @@ use proto::v1::steer_client::SteerClient;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
-pub use self::metadata::Propagate;
-pub use self::retry::RetryChannel;
 use self::tunnel::Peer;
 use crate::context::Context;
 use crate::error::{CommandError, Kind, Reason};
 use crate::platform;
 use crate::ssh::Destination;
 
+pub use self::metadata::Propagate;
+pub use self::retry::RetryChannel;
+
 /// Talks to the cluster.
-pub type Control = ControlClient<Cluster>;
+pub type Control = ControlClient;
 /// Talks to the cluster about its controllers.
-pub type Controllers = ControllersClient<Cluster>;
+pub type Controllers = ControllersClient;
 /// Steers services and nodes.
-pub type Steer = SteerClient<Cluster>;
+pub type Steer = SteerClient;
 /// Deploys and lists stacks.
-pub type Stacks = StacksClient<Cluster>;
+pub type Stacks = StacksClient;
 /// The way to the cluster, whichever controller leads.
 pub type Cluster = InterceptedService<RetryChannel, Propagate>;
 /// Talks to one host.
-pub type Node = NodeControlClient<Host>;
+pub type Node = NodeControlClient;
 /// The connection to the agent of one host, for any of its services: on this host by its socket, on another one
 /// through a controller.
 pub type Host = InterceptedService<Channel, Propagate>;

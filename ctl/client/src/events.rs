@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use proto::Streaming;
 use proto::v1::{ClusterEvent, FollowClusterEventsRequest, FollowClusterEventsResponse};
-use tonic::Streaming;
 
 use crate::Target;
 use crate::error::{CommandError, Kind};

@@ -63,13 +63,13 @@ impl Target {
     }
 
     /// A client for the cluster's own registry.
-    pub async fn registry(&self) -> Result<ClusterRegistryClient<Cluster>, CommandError> {
+    pub async fn registry(&self) -> Result<ClusterRegistryClient, CommandError> {
         Ok(ClusterRegistryClient::new(self.cluster().await?)
             .max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 
     /// A client for the cluster's trust rules.
-    pub async fn trust(&self) -> Result<TrustClient<Cluster>, CommandError> {
+    pub async fn trust(&self) -> Result<TrustClient, CommandError> {
         Ok(TrustClient::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 
@@ -80,7 +80,7 @@ impl Target {
 
     /// A client for the cluster's health and events. It never asks for stale reads: only the leader knows all findings,
     /// and without one any controller answers anyway.
-    pub async fn status(&self) -> Result<ClusterStatusClient<Cluster>, CommandError> {
+    pub async fn status(&self) -> Result<ClusterStatusClient, CommandError> {
         Ok(ClusterStatusClient::new(connect::cluster(&self.selected()?, false).await?)
             .max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
@@ -104,7 +104,7 @@ impl Target {
     }
 
     /// A client for the host's images.
-    pub async fn images(&self) -> Result<ImagesClient<Host>, CommandError> {
+    pub async fn images(&self) -> Result<ImagesClient, CommandError> {
         self.host().await.map(ImagesClient::new)
     }
 

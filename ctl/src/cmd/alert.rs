@@ -103,7 +103,7 @@ impl Row for SilenceRow {
     }
 }
 
-type Client = AlertsClient<Cluster>;
+type Client = AlertsClient;
 
 /// Performs the command.
 ///

@@ -14,7 +14,8 @@ use serde_json::json;
 use crate::client::Cluster;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::output::{self, rows::volume::SnapshotRow, time};
+use crate::output::rows::volume::SnapshotRow;
+use crate::output::{self, time};
 
 const MAX_MESSAGE: usize = 64 << 20;
 /// More than the controllers take, so that they refuse a larger file.
@@ -87,7 +88,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn client(global: &Global) -> Result<BackupsClient<Cluster>, CommandError> {
+pub(super) async fn client(global: &Global) -> Result<BackupsClient, CommandError> {
     Ok(BackupsClient::new(super::controller(global).await?).max_decoding_message_size(MAX_MESSAGE))
 }
 

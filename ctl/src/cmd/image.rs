@@ -100,6 +100,6 @@ pub(super) async fn inspect_one(global: &Global, name: &str) -> Result<serde_jso
 }
 
 /// A client for what can be done with images beyond pulling and listing them.
-async fn images(global: &Global) -> Result<ImagesClient<Host>, CommandError> {
+async fn images(global: &Global) -> Result<ImagesClient, CommandError> {
     super::host(global).await.map(ImagesClient::new)
 }

@@ -13,7 +13,7 @@ use crate::error::CommandError;
 use crate::global::Global;
 use crate::output;
 
-type Client = v1::cluster_registry_client::ClusterRegistryClient<crate::client::Cluster>;
+type Client = v1::cluster_registry_client::ClusterRegistryClient;
 
 /// Manage the cluster's own image registry
 #[derive(Debug, clap::Subcommand)]

@@ -17,8 +17,9 @@ use super::service::spec::label;
 use crate::client::Cluster;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
+use crate::output::rows::FileRow;
 use crate::output::shape::{self, Shape};
-use crate::output::{self, rows::FileRow};
+use crate::output::{self};
 
 /// The commands of `ctl secret`, and through [`for_configs`] those of `ctl config`.
 #[derive(Debug, clap::Subcommand)]
@@ -96,7 +97,7 @@ pub(crate) fn for_configs(command: clap::Command) -> clap::Command {
     })
 }
 
-type Client = SecretsClient<Cluster>;
+type Client = SecretsClient;
 
 /// Performs the command.
 ///

@@ -212,7 +212,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
 
 async fn create(
     global: &Global,
-    client: &mut UsersClient<Cluster>,
+    client: &mut UsersClient,
     user: User,
     days: u32,
     out: Option<&Path>,
@@ -238,7 +238,7 @@ fn check_granted(asked: &[String], stored: Option<User>) -> Result<(), CommandEr
     Err(CommandError::new(crate::error::Kind::Environment, text).hint("upgrade the controllers first"))
 }
 
-async fn find(client: &mut UsersClient<Cluster>, name: &str) -> Result<User, CommandError> {
+async fn find(client: &mut UsersClient, name: &str) -> Result<User, CommandError> {
     let users = client.list_users(ListUsersRequest {}).await?.into_inner().users;
     let not_found = || CommandError::new(crate::error::Kind::NotFound, format!("there is no user {name:?}"));
     users.into_iter().find(|user| user.name == name).ok_or_else(not_found)

@@ -119,7 +119,7 @@ pub(super) async fn inspect_one(global: &Global, name: &str) -> Result<serde_jso
     Ok(serde_json::to_value(VolumeRow::from(&found)).unwrap_or_default())
 }
 
-async fn volumes(global: &Global) -> Result<VolumesClient<Host>, CommandError> {
+async fn volumes(global: &Global) -> Result<VolumesClient, CommandError> {
     crate::cmd::host(global).await.map(VolumesClient::new)
 }
 

@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use ctl_client::connect::{Cluster, Control, MAX_MESSAGE_BYTES, Stacks};
+use ctl_client::Target;
+use ctl_client::connect::{Control, MAX_MESSAGE_BYTES, Stacks};
 use ctl_client::error::{CommandError, Kind};
-use ctl_client::follow::{connection_lost, watch_ended};
+use ctl_client::follow::{self, connection_lost, watch_ended};
 use ctl_client::view::{Explanation, time};
-use ctl_client::{Target, follow};
 use proto::v1;
 use proto::v1::cluster_status_client::ClusterStatusClient;
 use proto::v1::usage_client::UsageClient;
@@ -59,7 +59,7 @@ async fn in_time<T>(call: impl Future<Output = Result<T, tonic::Status>>) -> Res
 
 /// Reads snapshots, also without a leader. Their status says whether they are stale.
 pub(crate) struct Reader {
-    status: ClusterStatusClient<Cluster>,
+    status: ClusterStatusClient,
     control: Control,
     stacks: Stacks,
 }

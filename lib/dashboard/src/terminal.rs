@@ -12,7 +12,7 @@ use proto::v1::{ExecSessionRequest, ExecSpec, KillExecRequest, WindowSize};
 
 use crate::url::Url;
 use crate::view::View;
-use crate::{Connection, Result, Transport, assets, layout, ui};
+use crate::{Connection, Result, assets, layout, ui};
 
 /// A link must not be able to run any other program.
 pub(crate) const SHELLS: [&str; 3] = ["sh", "bash", "zsh"];
@@ -53,7 +53,7 @@ pub(crate) async fn page(view: &View) -> Markup {
 
 /// Sends SIGHUP to a shell when it is dropped: a process outlives its call.
 struct HangUp {
-    client: ExecClient<Transport>,
+    client: ExecClient,
     id: Option<String>,
 }
 

@@ -107,19 +107,19 @@ impl View {
         }
     }
 
-    pub(crate) fn node_control(&self, node: &str) -> NodeControlClient<Transport> {
+    pub(crate) fn node_control(&self, node: &str) -> NodeControlClient {
         NodeControlClient::new(self.agent(node)).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    pub(crate) fn control(&self) -> ControlClient<Transport> {
+    pub(crate) fn control(&self) -> ControlClient {
         ControlClient::new(self.cluster.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    pub(crate) fn steer(&self) -> SteerClient<Transport> {
+    pub(crate) fn steer(&self) -> SteerClient {
         SteerClient::new(self.cluster.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    pub(crate) fn stacks(&self) -> StacksClient<Transport> {
+    pub(crate) fn stacks(&self) -> StacksClient {
         StacksClient::new(self.cluster.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 

@@ -118,7 +118,7 @@ async fn enter(channel: Channel, container: &str, hangs_up: bool) {
     }
 }
 
-async fn remove(mut node: NodeControlClient<Channel>, container: String) {
+async fn remove(mut node: NodeControlClient, container: String) {
     let request = v1::RemoveContainerRequest { container, force: true, volumes: true };
     node.remove_container(request).await.expect("it is removed");
 }

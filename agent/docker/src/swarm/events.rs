@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
-use proto::v1;
-use tonic::{Status, Streaming};
+use proto::{Streaming, v1};
+use tonic::Status;
 
 use crate::cluster::{Cluster, call};
 use crate::error::ApiError;

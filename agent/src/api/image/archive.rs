@@ -4,15 +4,15 @@ use agent_engine::ImportOptions;
 use agent_engine::image::{Platform, PullProgress};
 use bytes::Bytes;
 use futures::StreamExt;
-use proto::v1;
+use proto::{Responses, Streaming, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 use tracing::Instrument;
 
 use super::platform;
 use super::service::optional;
-use crate::api::{Answers, Api, STREAM_QUEUE};
+use crate::api::{Api, STREAM_QUEUE};
 use crate::error;
 
 /// Pieces of an archive that wait for the disk.
@@ -21,7 +21,7 @@ const PIECES: usize = 4;
 pub(super) async fn save(
     api: &Api,
     request: v1::SaveImagesRequest,
-) -> Result<Answers<v1::SaveImagesResponse>, Status> {
+) -> Result<Responses<v1::SaveImagesResponse>, Status> {
     if request.images.is_empty() {
         return Err(error::invalid_field("images", "must not be empty"));
     }
@@ -68,7 +68,7 @@ pub(super) fn feed<R: Send + 'static>(
 pub(super) async fn load(
     api: &Api,
     mut requests: Streaming<v1::LoadImagesRequest>,
-) -> Result<Answers<v1::LoadImagesResponse>, Status> {
+) -> Result<Responses<v1::LoadImagesResponse>, Status> {
     use v1::load_images_request::Message;
     use v1::load_images_response::Message as Answer;
     let first = requests.message().await?.and_then(|request| request.message);

@@ -2,9 +2,9 @@
 
 use agent_engine::content::Digest;
 use agent_engine::image::{CacheFilter, CachedStep, DraftLayer};
-use proto::v1;
 use proto::v1::builds_server::Builds;
-use tonic::{Request, Response, Status};
+use proto::{Reply, v1};
+use tonic::Request;
 
 use crate::api::{Api, traced};
 use crate::clock::now_ms;
@@ -15,7 +15,7 @@ impl Builds for Api {
     async fn list_build_cache(
         &self,
         request: Request<v1::ListBuildCacheRequest>,
-    ) -> Result<Response<v1::ListBuildCacheResponse>, Status> {
+    ) -> Reply<v1::ListBuildCacheResponse> {
         traced("ListBuildCache", request, async |_| {
             let steps = self.engine.images().cached_steps().await.map_err(|fault| error::pull(&fault))?;
             Ok(shown(&steps))
@@ -26,7 +26,7 @@ impl Builds for Api {
     async fn prune_build_cache(
         &self,
         request: Request<v1::PruneBuildCacheRequest>,
-    ) -> Result<Response<v1::ListBuildCacheResponse>, Status> {
+    ) -> Reply<v1::ListBuildCacheResponse> {
         traced("PruneBuildCache", request, async |request| {
             let unused_ms = request.unused_seconds.saturating_mul(1000);
             let unused_since_ms = (unused_ms > 0).then(|| now_ms().saturating_sub(unused_ms));

@@ -5,16 +5,16 @@ use std::time::Duration;
 use agent_engine::image::{Blob, Receiving};
 use bytes::Bytes;
 use futures::StreamExt as _;
-use proto::v1;
 use proto::v1::receive_image_request::Message;
 use proto::v1::receive_image_response::Message as Answer;
+use proto::{Responses, Streaming, v1};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 use tracing::{Instrument as _, info};
 
-use crate::api::{Answers, Api};
+use crate::api::Api;
 use crate::{error, hello};
 
 /// Pieces of a blob that wait for the disk.
@@ -46,7 +46,7 @@ pub(super) async fn list(
 pub(super) async fn read(
     api: &Api,
     request: &v1::ReadImageBlobRequest,
-) -> Result<Answers<v1::ReadImageBlobResponse>, Status> {
+) -> Result<Responses<v1::ReadImageBlobResponse>, Status> {
     let digest = request.digest.parse().map_err(|fault| error::invalid_field("digest", fault))?;
     let pieces = api.engine.images().read_blob(&request.image, digest).await;
     let pieces = ReceiverStream::new(pieces.map_err(|fault| error::pull(&fault))?);
@@ -59,7 +59,7 @@ pub(super) async fn read(
 pub(super) async fn receive(
     api: &Api,
     mut requests: Requests,
-) -> Result<Answers<v1::ReceiveImageResponse>, Status> {
+) -> Result<Responses<v1::ReceiveImageResponse>, Status> {
     let Some(Message::Open(open)) = next(&mut requests).await? else {
         return Err(error::invalid_field("open", "must be the first message"));
     };

@@ -1,13 +1,13 @@
 //! The gRPC service `Images`: requests handed on to the engine, its answers as messages.
 
 use agent_engine::image::{Description, Removal};
-use proto::v1;
 use proto::v1::images_server::Images;
+use proto::{Reply, Responses, Streaming, v1};
 use serde_json::json;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status};
 
 use super::{archive, distribute, filter, image, platform, reference, usage};
-use crate::api::{Answers, Api, traced};
+use crate::api::{Api, traced};
 use crate::error;
 
 #[tonic::async_trait]
@@ -15,7 +15,7 @@ impl Images for Api {
     async fn inspect_image(
         &self,
         request: Request<v1::InspectImageRequest>,
-    ) -> Result<Response<v1::InspectImageResponse>, Status> {
+    ) -> Reply<v1::InspectImageResponse> {
         traced("InspectImage", request, async |request| {
             let platform = platform(&request.platform)?;
             let found = self.engine.images().describe(&request.image, platform.as_ref()).await;
@@ -28,7 +28,7 @@ impl Images for Api {
     async fn image_history(
         &self,
         request: Request<v1::ImageHistoryRequest>,
-    ) -> Result<Response<v1::ImageHistoryResponse>, Status> {
+    ) -> Reply<v1::ImageHistoryResponse> {
         traced("ImageHistory", request, async |request| {
             let platform = platform(&request.platform)?;
             let lines = self.engine.images().history(&request.image, platform.as_ref()).await;
@@ -45,10 +45,7 @@ impl Images for Api {
         .await
     }
 
-    async fn tag_image(
-        &self,
-        request: Request<v1::TagImageRequest>,
-    ) -> Result<Response<v1::TagImageResponse>, Status> {
+    async fn tag_image(&self, request: Request<v1::TagImageRequest>) -> Reply<v1::TagImageResponse> {
         traced("TagImage", request, async |request| {
             let name = request.name.parse().map_err(|fault| error::invalid_field("name", fault))?;
             self.engine.images().tag(&request.image, &name).await.map_err(|fault| error::pull(&fault))?;
@@ -57,10 +54,7 @@ impl Images for Api {
         .await
     }
 
-    async fn remove_image(
-        &self,
-        request: Request<v1::RemoveImageRequest>,
-    ) -> Result<Response<v1::RemoveImageResponse>, Status> {
+    async fn remove_image(&self, request: Request<v1::RemoveImageRequest>) -> Reply<v1::RemoveImageResponse> {
         traced("RemoveImage", request, async |request| {
             let done = self.engine.remove_image(&request.image, request.force).await;
             let (untagged, deleted) = sorted(done.map_err(|fault| error::engine(&fault))?);
@@ -69,10 +63,7 @@ impl Images for Api {
         .await
     }
 
-    async fn prune_images(
-        &self,
-        request: Request<v1::PruneImagesRequest>,
-    ) -> Result<Response<v1::PruneImagesResponse>, Status> {
+    async fn prune_images(&self, request: Request<v1::PruneImagesRequest>) -> Reply<v1::PruneImagesResponse> {
         traced("PruneImages", request, async |request| {
             let pruned = self.engine.prune_images(request.all, filter(request.filters)?).await;
             let (removed, reclaimed) = pruned.map_err(|fault| error::engine(&fault))?;
@@ -82,60 +73,49 @@ impl Images for Api {
         .await
     }
 
-    type SaveImagesStream = Answers<v1::SaveImagesResponse>;
-
     async fn save_images(
         &self,
         request: Request<v1::SaveImagesRequest>,
-    ) -> Result<Response<Self::SaveImagesStream>, Status> {
+    ) -> Reply<Responses<v1::SaveImagesResponse>> {
         traced("SaveImages", request, async |request| archive::save(self, request).await).await
     }
-
-    type LoadImagesStream = Answers<v1::LoadImagesResponse>;
 
     async fn load_images(
         &self,
         request: Request<Streaming<v1::LoadImagesRequest>>,
-    ) -> Result<Response<Self::LoadImagesStream>, Status> {
+    ) -> Reply<Responses<v1::LoadImagesResponse>> {
         traced("LoadImages", request, async |requests| archive::load(self, requests).await).await
     }
 
     async fn import_image(
         &self,
         request: Request<Streaming<v1::ImportImageRequest>>,
-    ) -> Result<Response<v1::ImportImageResponse>, Status> {
+    ) -> Reply<v1::ImportImageResponse> {
         traced("ImportImage", request, async |requests| archive::import(self, requests).await).await
     }
 
-    async fn disk_usage(
-        &self,
-        request: Request<v1::DiskUsageRequest>,
-    ) -> Result<Response<v1::DiskUsageResponse>, Status> {
+    async fn disk_usage(&self, request: Request<v1::DiskUsageRequest>) -> Reply<v1::DiskUsageResponse> {
         traced("DiskUsage", request, async |_| usage::of(self).await).await
     }
 
     async fn list_image_blobs(
         &self,
         request: Request<v1::ListImageBlobsRequest>,
-    ) -> Result<Response<v1::ListImageBlobsResponse>, Status> {
+    ) -> Reply<v1::ListImageBlobsResponse> {
         traced("ListImageBlobs", request, async |request| distribute::list(self, &request).await).await
     }
-
-    type ReadImageBlobStream = Answers<v1::ReadImageBlobResponse>;
 
     async fn read_image_blob(
         &self,
         request: Request<v1::ReadImageBlobRequest>,
-    ) -> Result<Response<Self::ReadImageBlobStream>, Status> {
+    ) -> Reply<Responses<v1::ReadImageBlobResponse>> {
         traced("ReadImageBlob", request, async |request| distribute::read(self, &request).await).await
     }
-
-    type ReceiveImageStream = Answers<v1::ReceiveImageResponse>;
 
     async fn receive_image(
         &self,
         request: Request<Streaming<v1::ReceiveImageRequest>>,
-    ) -> Result<Response<Self::ReceiveImageStream>, Status> {
+    ) -> Reply<Responses<v1::ReceiveImageResponse>> {
         traced("ReceiveImage", request, async |requests| distribute::receive(self, requests).await).await
     }
 }

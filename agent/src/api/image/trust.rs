@@ -1,7 +1,8 @@
 //! The ImageTrust service: this host's verdict on an image, and signatures for the controller to verify.
 
-use proto::v1::{self, image_trust_server::ImageTrust};
-use tonic::{Request, Response, Status};
+use proto::v1::image_trust_server::ImageTrust;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use crate::api::Api;
 use crate::api::push::login;
@@ -9,10 +10,7 @@ use crate::error;
 
 #[tonic::async_trait]
 impl ImageTrust for Api {
-    async fn verify_image(
-        &self,
-        request: Request<v1::VerifyImageRequest>,
-    ) -> Result<Response<v1::ImageVerdict>, Status> {
+    async fn verify_image(&self, request: Request<v1::VerifyImageRequest>) -> Reply<v1::ImageVerdict> {
         let v1::VerifyImageRequest { image, auth } = request.into_inner();
         let login = login(auth.as_ref(), &super::reference(&image)?)?;
         let judged = Box::pin(self.engine.images().verdict(&image, login.as_ref())).await;
@@ -28,7 +26,7 @@ impl ImageTrust for Api {
     async fn fetch_signatures(
         &self,
         request: Request<v1::VerifyImageRequest>,
-    ) -> Result<Response<v1::FetchSignaturesResponse>, Status> {
+    ) -> Reply<v1::FetchSignaturesResponse> {
         let name = super::reference(&request.get_ref().image)?;
         let login = login(request.get_ref().auth.as_ref(), &name)?;
         let name = &name;

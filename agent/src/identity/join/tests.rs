@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use proto::v1::identity_server::{Identity as IdentityService, IdentityServer};
-use proto::v1::{IssueResponse, RenewRequest, RenewResponse};
+use proto::Reply;
+use proto::v1::identity_server::Identity as IdentityService;
+use proto::v1::{self, IssueResponse, RenewRequest, RenewResponse};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
@@ -21,7 +22,7 @@ struct Controller {
 
 #[tonic::async_trait]
 impl IdentityService for Controller {
-    async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<IssueResponse>, Status> {
+    async fn issue(&self, request: Request<IssueRequest>) -> Reply<IssueResponse> {
         let request = request.into_inner();
         self.secrets.lock().push(request.token_secret.clone());
         if request.token_secret != "right" {
@@ -34,7 +35,7 @@ impl IdentityService for Controller {
         }))
     }
 
-    async fn renew(&self, _: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
+    async fn renew(&self, _: Request<RenewRequest>) -> Reply<RenewResponse> {
         Err(Status::unimplemented("not here"))
     }
 }
@@ -46,7 +47,9 @@ async fn serve(shown: &Arc<Authority>, issuing: &Arc<Authority>) -> (String, Arc
     let secrets = Arc::clone(&controller.secrets);
     let (address, incoming) = listen(controller.shown.controller()).await;
     tokio::spawn(
-        Server::builder().add_service(IdentityServer::new(controller)).serve_with_incoming(incoming),
+        Server::builder()
+            .add_routes(v1::identity_server::service(controller).into())
+            .serve_with_incoming(incoming),
     );
     (address, secrets)
 }

@@ -283,7 +283,13 @@ impl RoutingChange {
             Self::Settings(new) if new.acme_binding.is_some() || new.acme_rate_limits.is_some() => 7,
             Self::Renew(_) | Self::Edits { .. } => 7,
             Self::Dashboard { .. } => DashboardUrl::GENERATION,
-            _ => 5,
+            Self::Settings { .. }
+            | Self::Authority { .. }
+            | Self::Account { .. }
+            | Self::Issued { .. }
+            | Self::Challenge { .. }
+            | Self::Failed { .. }
+            | Self::Forget { .. } => 5,
         }
     }
 }

@@ -7,10 +7,11 @@ use container_spec::mount::cluster::Options;
 use controller_core::cluster_volume::{GENERATION, owner};
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::Pending;
-use controller_core::volume::{self, Source, group::all_sources};
+use controller_core::volume::group::all_sources;
+use controller_core::volume::{self, Source};
 use controller_core::{Node, ServiceSpec, State, Volume};
-use proto::v1::{self, volume_data_client::VolumeDataClient};
-use tonic::transport::Channel;
+use proto::v1;
+use proto::v1::volume_data_client::VolumeDataClient;
 use tonic::{Response, Status};
 
 use crate::api::data;
@@ -25,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(in crate::api) async fn ask<T>(
     context: &Context,
     node: &Node,
-    call: impl AsyncFnOnce(VolumeDataClient<Channel>) -> Result<Response<T>, Status>,
+    call: impl AsyncFnOnce(VolumeDataClient) -> Result<Response<T>, Status>,
 ) -> Result<T, ApiError> {
     let failed = |why: &str| ApiError::Precondition(format!("node {}: {why}", node.name));
     if node.description.agent_generation < GENERATION {
@@ -172,11 +173,7 @@ async fn any_node(context: &Context, state: &State, name: &str, options: &Option
 }
 
 /// For a service outside of stacks: checks its cluster volumes, and keeps the data that a node has under such a name.
-pub(in crate::api) async fn service(
-    context: &Context,
-    state: &State,
-    spec: &ServiceSpec,
-) -> Result<(), ApiError> {
+pub(crate) async fn service(context: &Context, state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     specs(context, state, &[spec], &[]).await?;
     let is_new =
         |source: &Source<'_>| source.mount.is_of_cluster() && state.cluster_volume(&source.name).is_none();

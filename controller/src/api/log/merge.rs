@@ -28,7 +28,7 @@ pub(super) async fn past(nodes: Vec<Receiver<Batch>>, sender: &Sender) {
     let mut queue: BinaryHeap<_> = (0..nodes.len()).map(|index| Reverse((0, index))).collect();
     let mut next = vec![None; nodes.len()];
     let mut nodes: Vec<_> =
-        nodes.into_iter().map(|node| ReceiverStream::new(node).flat_map(stream::iter)).collect();
+        nodes.into_iter().map(|node| Box::pin(ReceiverStream::new(node)).flat_map(stream::iter)).collect();
     while let Some(Reverse((_, index))) = queue.pop() {
         if let Some(entry) = next[index].take()
             && sender.send(Ok(entry)).await.is_err()
@@ -90,7 +90,8 @@ mod tests {
         past(vec![node(&[&[2, 3], &[], &[6]]), node(&[]), node(&[&[1], &[4, 5]])], &sender).await;
         live(node(&[&[8, 10], &[7, 9]]), &sender).await;
         drop(sender);
-        let times: Vec<_> = ReceiverStream::new(merged).map(|entry| time_ns(&entry.unwrap())).collect().await;
+        let times: Vec<_> =
+            Box::pin(ReceiverStream::new(merged)).map(|entry| time_ns(&entry.unwrap())).collect().await;
         assert_eq!(times, Vec::from_iter(1..=10));
     }
 }

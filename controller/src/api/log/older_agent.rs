@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use controller_core::{NodeId, Task};
 use futures::StreamExt as _;
-use proto::v1::{self, node_control_client::NodeControlClient};
+use proto::v1;
+use proto::v1::node_control_client::NodeControlClient;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
@@ -41,7 +42,7 @@ pub(super) fn read(
         }
     };
     tokio::spawn(work.in_current_span());
-    ReceiverStream::new(responses).boxed()
+    Box::pin(ReceiverStream::new(responses)).boxed()
 }
 
 async fn read_tasks(

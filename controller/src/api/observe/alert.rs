@@ -5,8 +5,9 @@ use std::time::Duration;
 use controller_core::health::CHECKS;
 use controller_core::object::alert::{AlertChange, Receiver, ReceiverKind, Severity, Silence};
 use controller_core::{ADMIN, Command, Refusal, SpecError};
-use proto::v1::{self, alerts_server::Alerts};
-use tonic::{Request, Response, Status};
+use proto::v1::alerts_server::Alerts;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
 use super::ObserveApi;
 use crate::alerts::{self, Endpoint};
@@ -22,8 +23,6 @@ const MAX_DELAY_SECONDS: u32 = 3600;
 const MAX_SILENCE_SECONDS: u64 = 366 * 24 * 3600;
 const MAX_INTERVAL_SECONDS: u32 = 24 * 3600;
 const DEFAULT_INTERVAL_SECONDS: u32 = 60;
-
-type Answer<T> = Result<Response<T>, Status>;
 
 impl ObserveApi {
     async fn change(&self, caller: &Caller, change: AlertChange) -> Result<(), ApiError> {
@@ -63,7 +62,7 @@ impl ObserveApi {
 
 #[tonic::async_trait]
 impl Alerts for ObserveApi {
-    async fn list_alerts(&self, _: Request<v1::ListAlertsRequest>) -> Answer<v1::ListAlertsResponse> {
+    async fn list_alerts(&self, _: Request<v1::ListAlertsRequest>) -> Reply<v1::ListAlertsResponse> {
         let state = self.0.store.state();
         let alerting = state.alerting();
         let now = clock();
@@ -80,10 +79,7 @@ impl Alerts for ObserveApi {
         }))
     }
 
-    async fn set_receiver(
-        &self,
-        request: Request<v1::SetReceiverRequest>,
-    ) -> Answer<v1::SetReceiverResponse> {
+    async fn set_receiver(&self, request: Request<v1::SetReceiverRequest>) -> Reply<v1::SetReceiverResponse> {
         let caller = Caller::of(request.extensions())?;
         self.change(&caller, AlertChange::SetReceiver(self.receiver(request.into_inner())?)).await?;
         Ok(Response::new(v1::SetReceiverResponse {}))
@@ -92,7 +88,7 @@ impl Alerts for ObserveApi {
     async fn remove_receiver(
         &self,
         request: Request<v1::RemoveReceiverRequest>,
-    ) -> Answer<v1::RemoveReceiverResponse> {
+    ) -> Reply<v1::RemoveReceiverResponse> {
         let caller = Caller::of(request.extensions())?;
         check_name(&request.get_ref().name)?;
         self.change(&caller, AlertChange::RemoveReceiver(request.into_inner().name)).await?;
@@ -102,7 +98,7 @@ impl Alerts for ObserveApi {
     async fn test_receivers(
         &self,
         request: Request<v1::TestReceiversRequest>,
-    ) -> Answer<v1::TestReceiversResponse> {
+    ) -> Reply<v1::TestReceiversResponse> {
         let names = request.into_inner().names;
         let state = self.0.store.state();
         let known = &state.alerting().receivers;
@@ -125,7 +121,7 @@ impl Alerts for ObserveApi {
     async fn create_silence(
         &self,
         request: Request<v1::CreateSilenceRequest>,
-    ) -> Answer<v1::CreateSilenceResponse> {
+    ) -> Reply<v1::CreateSilenceResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::CreateSilenceRequest { check, object, duration_seconds, comment } = request.into_inner();
         if !check.is_empty() && !CHECKS.contains(&check.as_str()) {
@@ -154,7 +150,7 @@ impl Alerts for ObserveApi {
     async fn remove_silence(
         &self,
         request: Request<v1::RemoveSilenceRequest>,
-    ) -> Answer<v1::RemoveSilenceResponse> {
+    ) -> Reply<v1::RemoveSilenceResponse> {
         self.change(&Caller::of(request.extensions())?, AlertChange::Unsilence(request.get_ref().id)).await?;
         Ok(Response::new(v1::RemoveSilenceResponse {}))
     }
@@ -162,7 +158,7 @@ impl Alerts for ObserveApi {
     async fn set_alert_delay(
         &self,
         request: Request<v1::SetAlertDelayRequest>,
-    ) -> Answer<v1::SetAlertDelayResponse> {
+    ) -> Reply<v1::SetAlertDelayResponse> {
         let seconds = request.get_ref().seconds;
         if !(1..=MAX_DELAY_SECONDS).contains(&seconds) {
             return Err(invalid("delay", "must be between a second and an hour").into());

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use controller_core::{ADMIN, Timestamp, UserRole};
 use futures::StreamExt as _;
-use futures::stream::BoxStream;
 use proto::v1::event_feed_server::EventFeed;
 use proto::v1::{self, FollowClusterEventsResponse as Page};
+use proto::{Reply, Responses};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::{Answers, ObserveApi};
+use super::ObserveApi;
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -26,7 +26,7 @@ pub(super) fn follow(
     context: &Context,
     caller: Caller,
     request: v1::FollowClusterEventsRequest,
-) -> Result<Answers<Page>, ApiError> {
+) -> Result<Responses<Page>, ApiError> {
     let is_admin = caller.user(&context.store.state()).is_none_or(|user| user.role == UserRole::Admin);
     let filter = Filter::of(&request, is_admin)?;
     let (sender, answers) = mpsc::channel(1);
@@ -42,7 +42,7 @@ pub(super) fn follow(
             let _ = sender.send(Err(error.into())).await;
         }
     });
-    Ok(ReceiverStream::new(answers))
+    Ok(Box::pin(ReceiverStream::new(answers)))
 }
 
 async fn send(
@@ -93,12 +93,7 @@ async fn send(
 
 #[tonic::async_trait]
 impl EventFeed for ObserveApi {
-    type CopyEventsStream = BoxStream<'static, Result<Page, Status>>;
-
-    async fn copy_events(
-        &self,
-        request: Request<v1::CopyEventsRequest>,
-    ) -> Result<Response<Self::CopyEventsStream>, Status> {
+    async fn copy_events(&self, request: Request<v1::CopyEventsRequest>) -> Reply<Responses<Page>> {
         let v1::CopyEventsRequest { after_version, until_version } = request.into_inner();
         let log = self.0.events.clone();
         if !log.borrow().covers(until_version) {

@@ -9,44 +9,6 @@ use tonic::metadata::MetadataValue;
 
 const REASON: &str = "roadstead-reason";
 
-/// Whether a grant covers a call. Only what Docker's API needs is listed, and nothing that issues credentials or reaches
-/// into another node, so a node keeps nothing when its grant is revoked.
-pub(super) fn covers(service: &str, method: &str) -> bool {
-    let methods: &[&str] = match service {
-        "roadstead.v1.Control" => &[
-            "GetCluster",
-            "CreateService",
-            "UpdateService",
-            "RemoveService",
-            "GetService",
-            "ListServices",
-            "ServiceLogs",
-            "WatchEvents",
-            "CreateNetwork",
-            "ListNetworks",
-            "GetNetwork",
-            "RemoveNetwork",
-            "ListTasks",
-            "ListNodes",
-        ],
-        "roadstead.v1.Secrets" => &["CreateFile", "UpdateFile", "RemoveFile", "GetFile", "ListFiles"],
-        "roadstead.v1.Steer" => &["ListRevisions", "RollBackService", "UpdateNode", "RemoveNode"],
-        "roadstead.v1.Swarm" => &["GetSwarm"],
-        _ => &[],
-    };
-    methods.contains(&method)
-}
-
-/// Whether a call is one that a node may make only if it is also a manager, because it leads to credentials.
-pub(super) fn is_for_managers(service: &str, method: &str) -> bool {
-    matches!(
-        (service, method),
-        ("roadstead.v1.Swarm", "UpdateSwarm" | "ShowJoinTokens" | "SetNodeRole")
-            | ("roadstead.v1.KeyLock", "LockKeys" | "ShowUnlockKey")
-            | ("roadstead.v1.Controllers", "ListControllers")
-    )
-}
-
 /// Refuses a node whose host runs no controller.
 pub(super) fn check_manager(node: &str, state: &State) -> Result<(), Status> {
     match node.parse().ok().and_then(|id| state.node(&id)) {
@@ -91,30 +53,4 @@ fn missing(why: String) -> Status {
 /// Whether a call was refused because the node has no grant.
 pub(super) fn is_missing(status: &Status) -> bool {
     status.metadata().get(REASON).is_some_and(|reason| reason == ErrorReason::NodeNotGranted.as_str_name())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_grant_leads_to_credentials_or_into_other_nodes() {
-        for call in [
-            "Users/RenewUser",
-            "Users/CreateUser",
-            "Control/CreateJoinToken",
-            "Controllers/Backup",
-            "Roots/ReplaceRoot",
-            "KeyLock/LockKeys",
-            "Swarm/ShowJoinTokens",
-            "Swarm/SetNodeRole",
-            "Exec/Session",
-            "ContainerFiles/ReadFiles",
-            "NodeControl/CreateContainer",
-        ] {
-            let (service, method) = call.split_once('/').unwrap();
-            assert!(!covers(&format!("roadstead.v1.{service}"), method), "{call}");
-        }
-        assert!(covers("roadstead.v1.Control", "CreateService"));
-    }
 }

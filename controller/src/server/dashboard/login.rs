@@ -7,10 +7,10 @@ use std::time::Duration;
 use controller_core::dashboard::DashboardUrl;
 use controller_core::{ADMIN, Command, State, User, UserId, UserRole};
 use parking_lot::Mutex;
-use proto::v1;
 use proto::v1::dashboard_logins_client::DashboardLoginsClient;
-use proto::v1::dashboard_logins_server::{DashboardLogins, DashboardLoginsServer};
-use proto::v1::dashboard_server::{Dashboard, DashboardServer};
+use proto::v1::dashboard_logins_server::DashboardLogins;
+use proto::v1::dashboard_server::Dashboard;
+use proto::{Reply, v1};
 use ring::rand::{SecureRandom as _, SystemRandom};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout};
@@ -50,9 +50,10 @@ impl LoginApi {
 
     /// Adds both services to `routes`.
     pub(in crate::server) fn add_to(&self, routes: Routes) -> Routes {
-        routes
-            .add_service(DashboardServer::new(self.clone()))
-            .add_service(DashboardLoginsServer::new(self.clone()))
+        proto::routes(
+            routes,
+            [v1::dashboard_server::service(self.clone()), v1::dashboard_logins_server::service(self.clone())],
+        )
     }
 
     /// Uses up a code, wherever the leader is, and returns the id of its user.
@@ -110,7 +111,7 @@ impl Dashboard for LoginApi {
     async fn create_login_link(
         &self,
         request: Request<v1::CreateLoginLinkRequest>,
-    ) -> Result<Response<v1::CreateLoginLinkResponse>, Status> {
+    ) -> Reply<v1::CreateLoginLinkResponse> {
         let caller = Caller::of(request.extensions())?;
         let Some(url) = super::register(self).await.map_err(ApiError::Precondition)? else {
             let why = "no controller serves the dashboard; start one with --dashboard https://HOST:PORT, or run \
@@ -134,7 +135,7 @@ impl DashboardLogins for LoginApi {
     async fn redeem_login_code(
         &self,
         request: Request<v1::RedeemLoginCodeRequest>,
-    ) -> Result<Response<v1::RedeemLoginCodeResponse>, Status> {
+    ) -> Reply<v1::RedeemLoginCodeResponse> {
         let digest: [u8; 32] = Sha256::digest(&request.get_ref().code).into();
         let code = self.codes.lock().remove(&digest).filter(|code| Instant::now() < code.expires);
         let code =
@@ -145,7 +146,7 @@ impl DashboardLogins for LoginApi {
     async fn get_dashboard_url(
         &self,
         _: Request<v1::GetDashboardUrlRequest>,
-    ) -> Result<Response<v1::GetDashboardUrlResponse>, Status> {
+    ) -> Reply<v1::GetDashboardUrlResponse> {
         let url = self.url.as_ref().map(ToString::to_string).unwrap_or_default();
         Ok(Response::new(v1::GetDashboardUrlResponse { url }))
     }

@@ -3,7 +3,8 @@
 
 use controller_core::{State, User};
 use futures::TryStreamExt as _;
-use proto::v1::{self, node_control_client::NodeControlClient};
+use proto::v1;
+use proto::v1::node_control_client::NodeControlClient;
 use tonic::body::Body;
 use tonic::server::Grpc;
 use tonic::transport::Channel;
@@ -49,7 +50,7 @@ impl Restricted {
 }
 
 async fn inspect(
-    mut node: NodeControlClient<Channel>,
+    mut node: NodeControlClient,
     request: Request<v1::InspectContainerRequest>,
 ) -> Result<tonic::Response<v1::InspectContainerResponse>, Status> {
     let mut answer = node.inspect_container(request.into_inner()).await?.into_inner();
@@ -58,7 +59,7 @@ async fn inspect(
 }
 
 async fn logs(
-    mut node: NodeControlClient<Channel>,
+    mut node: NodeControlClient,
     user: User,
     sees_env: bool,
     request: Request<v1::ContainerLogsRequest>,

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
+use proto::rules::Rpc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tonic::body::Body;
@@ -52,7 +53,7 @@ impl RetryChannel {
 
     async fn call(self, request: http::Request<Body>) -> Result<http::Response<Body>, Error> {
         let (parts, body) = request.into_parts();
-        let read_only = parts.uri.path().rsplit('/').next().is_some_and(is_read_only);
+        let read_only = Rpc::find(parts.uri.path()).is_some_and(Rpc::is_read_only);
         // No call to the cluster streams its request, so the body can be buffered for a retry.
         let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let deadline = Instant::now() + TIMEOUT;
@@ -75,10 +76,6 @@ impl RetryChannel {
             }
         }
     }
-}
-
-fn is_read_only(method: &str) -> bool {
-    ["Get", "List", "Watch", "Follow", "Inspect"].iter().any(|verb| method.starts_with(verb))
 }
 
 /// The first controller that answers; the others get a head start each, so that one that is silent costs little.

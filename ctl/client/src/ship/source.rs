@@ -13,9 +13,7 @@ use tokio::io::AsyncSeekExt;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::Status;
 
-use super::Layer;
-use super::PREFIX;
-use crate::connect::Host;
+use super::{Layer, PREFIX};
 use crate::error::CommandError;
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -32,12 +30,12 @@ pub(super) type Pieces = std::pin::Pin<Box<dyn Stream<Item = Result<Vec<u8>, Sta
 /// An image of one agent.
 #[derive(Debug, Clone)]
 pub(crate) struct Part {
-    images: ImagesClient<Host>,
+    images: ImagesClient,
     pub(crate) listed: ListImageBlobsResponse,
 }
 
 impl Part {
-    pub(crate) async fn find(mut images: ImagesClient<Host>, name: &str) -> Result<Self, Status> {
+    pub(crate) async fn find(mut images: ImagesClient, name: &str) -> Result<Self, Status> {
         let listed =
             images.list_image_blobs(ListImageBlobsRequest { image: name.to_owned() }).await?.into_inner();
         Ok(Self { images, listed })

@@ -1,6 +1,7 @@
 //! Stores an image on a few nodes, one after the other. Each takes what it lacks from those before it, and only the rest
 //! passes through this program.
 
+use proto::Streaming;
 use proto::v1::receive_image_request::Message;
 use proto::v1::receive_image_response::Message as Answer;
 use proto::v1::{
@@ -10,7 +11,7 @@ use proto::v1::{
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use super::source::{Part, Source};
 use crate::client::Client;

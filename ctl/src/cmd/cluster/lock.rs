@@ -1,11 +1,11 @@
 //! `ctl cluster update --autolock` and `ctl cluster unlock-key`: whether the cluster's keys are locked on the disks of its
 //! controllers, and the key that opens them.
 
-use crate::client::Cluster;
 use proto::v1::key_lock_client::KeyLockClient;
 use proto::v1::{LockKeysRequest, ShowUnlockKeyRequest};
 use serde::Serialize;
 
+use crate::client::Cluster;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format};
@@ -15,7 +15,7 @@ struct Key {
     unlock_key: String,
 }
 
-async fn client(global: &Global) -> Result<KeyLockClient<Cluster>, CommandError> {
+async fn client(global: &Global) -> Result<KeyLockClient, CommandError> {
     Ok(KeyLockClient::new(crate::cmd::controller(global).await?))
 }
 

@@ -67,7 +67,7 @@ pub struct Join {
     addresses: Addresses,
 }
 
-async fn agent(global: &Global) -> Result<LocalClusterClient<client::Host>, CommandError> {
+async fn agent(global: &Global) -> Result<LocalClusterClient, CommandError> {
     cmd::host(global).await.map(LocalClusterClient::new)
 }
 

@@ -22,7 +22,7 @@ use crate::output::{self, rows};
 
 pub(super) use outward::{pass_on, refuse_terminal};
 
-type Files = ContainerFilesClient<Host>;
+type Files = ContainerFilesClient;
 
 /// Copy files between a container and the local machine
 #[derive(Debug, clap::Args)]

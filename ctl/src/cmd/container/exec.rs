@@ -5,6 +5,7 @@
 
 use std::process::ExitCode;
 
+use proto::Streaming;
 use proto::v1::exec_client::ExecClient;
 use proto::v1::exec_session_request::Message as Request;
 use proto::v1::exec_session_response::Message as Response;
@@ -14,7 +15,6 @@ use proto::v1::{
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
 
 use super::attach::{RETRY, TIMEOUT};
 use super::detach::Keys;
@@ -24,10 +24,10 @@ use crate::client::Host;
 use crate::cmd::program::{self, misplaced};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::terminal::RawMode;
-use crate::{output, terminal};
+use crate::output;
+use crate::terminal::{self, RawMode};
 
-type Client = ExecClient<Host>;
+type Client = ExecClient;
 
 /// Run a command in a running container
 #[derive(Debug, clap::Args)]

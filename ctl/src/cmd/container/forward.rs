@@ -60,7 +60,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     Ok(ExitCode::SUCCESS)
 }
 
-async fn accept(listener: TcpListener, client: ContainerPortsClient<Host>, target: PortTarget) {
+async fn accept(listener: TcpListener, client: ContainerPortsClient, target: PortTarget) {
     while let Ok((connection, _)) = listener.accept().await {
         let client = client.clone();
         let target = target.clone();
@@ -73,7 +73,7 @@ async fn accept(listener: TcpListener, client: ContainerPortsClient<Host>, targe
 }
 
 async fn pass_on(
-    mut client: ContainerPortsClient<Host>,
+    mut client: ContainerPortsClient,
     connection: TcpStream,
     target: PortTarget,
 ) -> Result<(), tonic::Status> {

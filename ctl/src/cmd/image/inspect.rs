@@ -44,7 +44,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 /// # Errors
 /// When there is none of this name.
 pub(super) async fn one(
-    client: &mut ImagesClient<Host>,
+    client: &mut ImagesClient,
     image: String,
     platform: String,
 ) -> Result<Value, CommandError> {

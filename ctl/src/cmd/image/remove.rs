@@ -73,7 +73,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 
 /// The image store removes only whole images, so `--platform` must name every variant that the host has.
 async fn check_platforms(
-    client: &mut ImagesClient<Host>,
+    client: &mut ImagesClient,
     image: &str,
     platforms: &[String],
 ) -> Result<(), CommandError> {

@@ -11,7 +11,7 @@ use crate::global::Global;
 use crate::output;
 
 /// The networks of the host that is meant.
-pub(super) async fn host(global: &Global) -> Result<NetworksClient<Host>, CommandError> {
+pub(super) async fn host(global: &Global) -> Result<NetworksClient, CommandError> {
     crate::cmd::host(global).await.map(NetworksClient::new)
 }
 

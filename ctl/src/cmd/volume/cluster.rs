@@ -23,14 +23,14 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a command about this host waits for the controllers.
 pub(super) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) type Client = ClusterVolumesClient<Cluster>;
+pub(super) type Client = ClusterVolumesClient;
 
 pub(super) async fn client(global: &Global) -> Result<Client, CommandError> {
     Ok(ClusterVolumesClient::new(crate::cmd::controller(global).await?)
         .max_decoding_message_size(MAX_MESSAGE))
 }
 
-pub(crate) async fn data(global: &Global, node: &str) -> Result<VolumeDataClient<Host>, CommandError> {
+pub(crate) async fn data(global: &Global, node: &str) -> Result<VolumeDataClient, CommandError> {
     crate::cmd::host(&global.on_node(node)).await.map(VolumeDataClient::new)
 }
 
@@ -68,7 +68,7 @@ pub(super) async fn find(global: &Global, name: &str) -> Result<ClusterVolume, C
 }
 
 /// The node that holds a volume.
-pub(super) async fn holder(global: &Global, name: &str) -> Result<VolumeDataClient<Host>, CommandError> {
+pub(super) async fn holder(global: &Global, name: &str) -> Result<VolumeDataClient, CommandError> {
     data(global, &find(global, name).await?.node).await
 }
 

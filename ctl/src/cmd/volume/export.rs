@@ -4,13 +4,14 @@ use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use proto::Streaming;
 use proto::v1::{ExportVolumeRequest, ExportVolumeResponse};
-use tonic::Streaming;
 
 use super::{cluster, rename};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::output::{self, progress::Progress};
+use crate::output;
+use crate::output::progress::Progress;
 
 /// Save a volume as a tar archive
 #[derive(Debug, clap::Args)]

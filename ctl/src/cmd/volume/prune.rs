@@ -81,7 +81,7 @@ impl Selection {
     /// When the agent refuses; the volumes removed before that are gone.
     pub(in crate::cmd) async fn remove(
         &self,
-        mut client: VolumesClient<Host>,
+        mut client: VolumesClient,
         mut removed: impl FnMut(String),
     ) -> Result<(), CommandError> {
         if !self.has_labels() {

@@ -14,7 +14,7 @@ use crate::global::Global;
 /// The largest list of records that is accepted, in bytes.
 const MAX_MESSAGE: usize = 64 << 20;
 
-async fn client(global: &Global) -> Result<StacksClient<Cluster>, CommandError> {
+async fn client(global: &Global) -> Result<StacksClient, CommandError> {
     Ok(StacksClient::new(crate::cmd::controller(global).await?).max_decoding_message_size(MAX_MESSAGE))
 }
 

@@ -3,10 +3,10 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
+use proto::Streaming;
 use proto::v1::read_files_response::Message;
 use proto::v1::{FileInfo, ReadFilesRequest, ReadFilesResponse};
 use tokio::sync::mpsc;
-use tonic::Streaming;
 
 use super::rules::{self, Found, Source, Target};
 use super::{Files, Meter, Options, bytes_of, counted, path_of};

@@ -5,13 +5,15 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use ctl_client::connect::{Cluster, Control, MAX_MESSAGE_BYTES};
-use proto::v1::{self, TaskState, UsageKind, usage_client::UsageClient};
+use proto::v1::usage_client::UsageClient;
+use proto::v1::{self, TaskState, UsageKind};
 use tokio::time::sleep;
 
 use super::{Args, ROUND, SHORT_ID_LENGTH, Screen};
 use crate::error::{CommandError, Kind};
+use crate::output::rows::ClusterUsageRow;
 use crate::output::shape::{self, Shape};
-use crate::output::{self, Format, rows::ClusterUsageRow};
+use crate::output::{self, Format};
 
 /// How often nodes take a sample.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -124,7 +126,7 @@ fn is_task_or_its_service(task: &v1::Task, name: &str) -> bool {
 }
 
 struct Source<'a> {
-    usage: UsageClient<Cluster>,
+    usage: UsageClient,
     control: Control,
     kind: UsageKind,
     args: &'a Args,
