@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use controller::consensus::{self, EngineLog, RaftSettings, SnapshotPolicy};
-use controller::store::Store;
+use controller_consensus::store::Store;
+use controller_consensus::{EngineLog, RaftSettings, SnapshotPolicy};
 use controller_core::{Command, Ids, Role, Timestamp};
 use futures::future::join_all;
 
@@ -36,7 +36,8 @@ async fn main() -> anyhow::Result<()> {
 
 async fn measure(directory: &std::path::Path, proposers: u32) -> anyhow::Result<(u32, f64)> {
     let log = Arc::new(EngineLog::open(directory)?);
-    let (store, thread) = consensus::start(&RaftSettings::single(1), SnapshotPolicy::default(), log)?;
+    let (store, thread) =
+        controller_consensus::start(&RaftSettings::single(1), SnapshotPolicy::default(), log)?;
     store.status_changes().wait_for(|status| status.leading).await.context("does not lead")?;
     let bootstrap =
         Command::Bootstrap { cluster_id: Ids::new(1).cluster(), root_der: Vec::new(), at: Timestamp(1) };

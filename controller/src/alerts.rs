@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::alerts::Timers;
 use controller_core::object::alert::{Alert, AlertChange, Receiver, ReceiverKind};
 use controller_core::{Command, health};
@@ -17,11 +18,11 @@ use parking_lot::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
-pub(crate) use self::endpoint::Endpoint;
 use self::endpoint::SendError;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::status;
+
+pub(crate) use self::endpoint::Endpoint;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const FIRST_RETRY: Duration = Duration::from_secs(1);

@@ -51,11 +51,11 @@ pub(crate) use self::swarm::SwarmApi;
 pub(crate) use self::trust::TrustApi;
 pub(crate) use self::user::UsersApi;
 
+use controller_base::caller::Caller;
 use proto::v1::control_server::Control;
 use proto::{Reply, Responses, v1};
 use tonic::{Request, Response};
 
-use crate::caller::Caller;
 use crate::context::Context;
 
 /// A shorter prefix is too likely to be the name of an object that is gone, such as `db` or `n1`.

@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use container_spec::route::Tls;
+use controller_base::clock::clock;
+use controller_consensus::store::{ProposeError, Store, settled};
 use controller_core::certificates::account::Registration;
 use controller_core::certificates::attempt::Attempt;
 use controller_core::certificates::{self, Chore, Host, ORDERS_GENERATION};
@@ -24,16 +26,15 @@ use controller_core::object::routing::Issuer;
 use controller_core::{Refusal, State};
 use tokio::task::{AbortHandle, JoinSet};
 
-pub(crate) use self::account::{account_url, seal_binding};
 use self::acme::Acme;
 use self::error::Error;
+use self::vault::Vault;
+use crate::ca::Ca;
+
+pub(crate) use self::account::{account_url, seal_binding};
 pub(crate) use self::http::check_authorities;
 pub(crate) use self::routers::{Acknowledgements, challenge_id};
-use self::vault::Vault;
 pub(crate) use self::vault::open_key;
-use crate::ca::Ca;
-use crate::clock::clock;
-use crate::store::{ProposeError, Store, settled};
 
 /// How often expiry and retries are checked, beside after each change.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -1,29 +1,23 @@
 //! What every call has at hand. The server puts it together; the services depend on this file, not on the server.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use controller_base::closing::Closing;
+use controller_base::ids::SharedIds;
+use controller_consensus::own::Own;
+use controller_consensus::store::Store;
 use controller_core::{NetworkPools, NodeId};
-use tokio::sync::watch;
 
 use crate::alerts::ReceiverErrors;
 use crate::ca::{Ca, Role};
 use crate::certificates::Acknowledgements;
 use crate::error::ApiError;
 use crate::events::Events;
-use crate::ids::SharedIds;
 use crate::leader::LeaderHandle;
 use crate::node_client::NodeClients;
-use crate::own::Own;
 use crate::steering::Steering;
-use crate::store::Store;
 use crate::tls::Peer;
 use crate::usage::Usage;
-
-/// How long open calls may take to end when the controller stops.
-pub(crate) const GRACE: Duration = Duration::from_secs(2);
-/// How much of that a forwarded call waits for its answer; the rest is for telling its caller.
-const FORWARDED_GRACE: Duration = Duration::from_millis(1_500);
 
 /// What every call has at hand; clones are cheap.
 #[derive(Clone, Debug)]
@@ -48,32 +42,6 @@ pub(crate) struct Context {
     pub(crate) closing: Closing,
 }
 
-/// Says to long calls that the controller stops.
-#[derive(Clone, Debug)]
-pub(crate) struct Closing(pub(crate) watch::Receiver<bool>);
-
-impl Closing {
-    /// Returns when the controller stops.
-    pub(crate) async fn closed(&self) {
-        // An error means that the server is gone already.
-        let _ = self.0.clone().wait_for(|closing| *closing).await;
-    }
-
-    /// The answer to a forwarded call; `None` if the controller stops and it does not come in time. The call itself may be
-    /// what stops this controller, as a demotion does.
-    pub(crate) async fn finish<T>(&self, call: impl Future<Output = T>) -> Option<T> {
-        let overdue = async {
-            self.closed().await;
-            tokio::time::sleep(FORWARDED_GRACE).await;
-        };
-        tokio::select! {
-            biased;
-            answer = call => Some(answer),
-            () = overdue => None,
-        }
-    }
-}
-
 /// The node that calls, if it still belongs to the cluster. Asked anew for each
 /// call: a certificate outlives the node's removal.
 pub(crate) fn known_node(context: &Context, extensions: &http::Extensions) -> Result<NodeId, ApiError> {
@@ -92,6 +60,8 @@ pub(crate) fn known_node(context: &Context, extensions: &http::Extensions) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
+    use tokio::sync::watch;
 
     #[tokio::test(start_paused = true)]
     async fn a_controller_that_stops_waits_for_a_forwarded_call_but_not_for_ever() {

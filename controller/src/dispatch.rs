@@ -29,7 +29,7 @@ mod registry;
 mod round;
 mod routing;
 mod served;
-mod session;
+pub mod session;
 mod volumes;
 
 use std::sync::Arc;

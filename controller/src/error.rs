@@ -2,15 +2,15 @@
 //! are for the person at the terminal: what is wrong, with which object, and
 //! what to do.
 
+use controller_base::suggest;
+use controller_consensus::store::ProposeError;
 use controller_core::{Refusal, SpecError, State, UserRole};
 use proto::v1::ErrorReason;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::ca::CaError;
-use crate::near;
 use crate::node_client::DialError;
-use crate::store::ProposeError;
 
 /// Everything an RPC can fail with.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +89,7 @@ impl ApiError {
     #[must_use]
     pub fn unknown(state: &State, kind: &'static str, name: &str) -> Self {
         let name: String = name.chars().take(128).collect();
-        Self::NotFound { kind, near: near::hint(state, kind, &name), name }
+        Self::NotFound { kind, near: suggest::hint(state, kind, &name), name }
     }
 }
 

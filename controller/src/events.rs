@@ -15,23 +15,24 @@ mod log;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use controller_base::clock::clock;
+use controller_consensus::backlog::Backlog;
+use controller_consensus::store::settled;
 use controller_core::history::Record;
-use proto::v1::{self, event_feed_client::EventFeedClient};
+use proto::v1;
+use proto::v1::event_feed_client::EventFeedClient;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use self::file::EventFile;
-pub(crate) use self::filter::Filter;
-pub(crate) use self::log::{EventLog, Position};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::node_client::Destination;
 use crate::status::severity_to_wire;
-use crate::store::settled;
 
-/// Enough for the replay of the Raft log at a start.
-const MAX_BACKLOG: usize = 50_000;
+pub(crate) use self::filter::Filter;
+pub(crate) use self::log::{EventLog, Position};
+
 /// For one other controller to send its events.
 const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often all others are asked, a second apart.
@@ -39,35 +40,6 @@ const COPY_ATTEMPTS: usize = 10;
 
 /// The shared log; subscribers hear when it grows.
 pub(crate) type Events = watch::Sender<EventLog>;
-
-/// The events of all changes after version `after`, up to version `until`, which the log does not have yet.
-#[derive(Debug)]
-pub(crate) struct Backlog {
-    after: u64,
-    until: u64,
-    records: Vec<Record>,
-}
-
-impl Backlog {
-    /// An empty one that goes on from this version of the State.
-    pub(crate) fn at(version: u64) -> Self {
-        Self { after: version, until: version, records: Vec::new() }
-    }
-
-    /// Takes the events up to this version. When there are too many, they count as skipped.
-    pub(crate) fn push(&mut self, records: &mut Vec<Record>, version: u64) {
-        self.records.append(records);
-        self.until = version;
-        if self.records.len() > MAX_BACKLOG {
-            *self = Self::at(version);
-        }
-    }
-
-    /// Empties it.
-    pub(crate) fn take(&mut self) -> Self {
-        std::mem::replace(self, Self::at(self.until))
-    }
-}
 
 /// Keeps the log and its file up to date, for as long as it is polled.
 pub(crate) async fn run(context: Context, path: PathBuf) {

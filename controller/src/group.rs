@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A controller that others refuse, because it was removed or because the cluster was recovered without it, learns
-//! that from their answers and ends ([`crate::own::Exile`]).
+//! that from their answers and ends ([`controller_consensus::own::Exile`]).
 //!
 //! Deliberately absent: agreement itself (`consensus`), and the calls of people (`api/controller.rs`).
 
@@ -21,18 +21,19 @@ mod serve;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use controller_consensus::Member;
+use controller_consensus::own::Own;
+use controller_consensus::store::{Store, settled};
 use controller_core::State;
 use tokio::task::AbortHandle;
+
+use crate::ca::Role;
+use crate::node_client::{Destination, NodeClients};
 
 pub(crate) use self::entry::EntryApi;
 pub(crate) use self::node_entry::NodeEntryApi;
 pub use self::plan::{Step, View, is_over_for, is_safe_without, successor};
 pub(crate) use self::serve::RaftApi;
-use crate::ca::Role;
-use crate::consensus::Member;
-use crate::node_client::{Destination, NodeClients};
-use crate::own::Own;
-use crate::store::{Store, settled};
 
 /// The metadata that says which incarnation of the cluster a controller belongs to.
 const INCARNATION: &str = "roadstead-incarnation";

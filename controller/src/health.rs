@@ -12,11 +12,10 @@
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
+use controller_consensus::store::Store;
 use http::StatusCode;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-
-use crate::store::Store;
 
 /// `None` until the log is read.
 type Opened = watch::Receiver<Option<Store>>;
@@ -54,7 +53,7 @@ mod tests {
     use tokio::net::TcpStream;
 
     use super::*;
-    use crate::store::{self, RaftStatus};
+    use controller_consensus::store::{self, RaftStatus};
 
     async fn ask(address: std::net::SocketAddr, path: &str) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();

@@ -9,13 +9,13 @@ pub mod join;
 
 use std::time::SystemTime;
 
+use controller_base::clock::clock;
 use controller_core::{Command, Event, NodeId};
 use proto::v1::identity_server::Identity;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use crate::ca::{PeerName, Role, VerifiedRequest, hash_secret};
-use crate::clock::clock;
 use crate::context::{Context, known_node};
 use crate::error::ApiError;
 

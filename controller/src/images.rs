@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use container_spec::trust::Signer;
+use controller_base::clock::clock;
 use controller_core::follow::{self, Step};
 use controller_core::registry::retention;
 use controller_core::{Command, ImageSource, Service, ServiceId, State, trust};
@@ -13,8 +14,8 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::api::follow::{self as api, Update};
-use crate::clock::clock;
+use crate::api::follow as api;
+use crate::api::follow::Update;
 use crate::context::Context;
 use crate::error::ApiError;
 

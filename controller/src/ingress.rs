@@ -1,10 +1,9 @@
 //! The cluster's default network, which the controller creates by itself when the cluster starts.
 
+use controller_base::clock::clock;
+use controller_base::ids::SharedIds;
+use controller_consensus::store::{ProposeError, Store};
 use controller_core::{Command, INGRESS, NetworkPools, NetworkSpec};
-
-use crate::clock::clock;
-use crate::ids::SharedIds;
-use crate::store::{ProposeError, Store};
 
 /// Makes the network that everything is on that names none, in a cluster that never had it.
 ///

@@ -19,13 +19,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
+use controller_base::clock::clock;
 use controller_core::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use self::kubernetes::{Api, SecretError};
-pub use self::standing::keep_tokens;
 use crate::ca::{Authority, Ca, CaError};
-use crate::clock::clock;
+
+pub use self::standing::keep_tokens;
 
 /// How long after the keys were made a cluster may be founded with them.
 const FOUNDING: Duration = Duration::from_secs(60 * 60);

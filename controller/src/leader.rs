@@ -22,6 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_base::calendar;
+use controller_base::clock::clock;
+use controller_consensus::store::{ProposeError, Store};
 use controller_core::command::TaskStatus;
 use controller_core::{Clock, Command, Control, Ids, Input, NodeId, TaskId};
 use futures::StreamExt;
@@ -30,10 +33,6 @@ use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
-
-use crate::calendar;
-use crate::clock::clock;
-use crate::store::{ProposeError, Store};
 
 /// How often time passes for the core.
 const TICK: Duration = Duration::from_millis(100);

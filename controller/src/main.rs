@@ -24,24 +24,25 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use clap::{CommandFactory, FromArgMatches};
 use controller::ca::{Ca, CaError, JoinToken, fingerprint};
-use controller::clock::clock;
 use controller::config::{Cli, Command as Begin, Config, Join, Recover, Restore};
-use controller::consensus::{
-    self, EngineLog, LogError, OpenError, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
-};
 use controller::data_dir::{DataDir, DataDirError};
 use controller::identity::join::{self, Introduction, JoinError};
-use controller::ids::SharedIds;
 use controller::ingress::ensure_ingress;
 use controller::keys::{self, Keys};
 use controller::member_id::{FOUNDER, MemberId};
-use controller::own::{Exile, Own};
 use controller::recovery::{self, Recovered, RecoveryError, Source};
 use controller::server::{self, DashboardListener, Services};
-use controller::store::{ProposeError, Store};
 use controller::tls::Limits;
 use controller::unlock::{self, UnlockError};
-use controller::{health, leader, shutdown, telemetry};
+use controller::{health, leader, shutdown};
+use controller_base::clock::clock;
+use controller_base::ids::SharedIds;
+use controller_base::telemetry;
+use controller_consensus::own::{Exile, Own};
+use controller_consensus::store::{ProposeError, Store};
+use controller_consensus::{
+    EngineLog, LogError, OpenError, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
+};
 use controller_core::{ClusterId, Command, NetworkPools, Release, State};
 use futures::future::OptionFuture;
 use tokio::net::TcpListener;
@@ -178,8 +179,12 @@ async fn control(
     let moving = own.clone().follow_address(|| config.advertised(address));
     let mut exiled = own.exile.subscribe();
     let settings = RaftSettings { founders: vec![FOUNDER], ..RaftSettings::single(number) };
-    let (store, mut raft) =
-        consensus::start_in_group(&settings, SnapshotPolicy::default(), Arc::new(log), own.outbox.clone())?;
+    let (store, mut raft) = controller_consensus::start_in_group(
+        &settings,
+        SnapshotPolicy::default(),
+        Arc::new(log),
+        own.outbox.clone(),
+    )?;
     opened.send_replace(Some(store.clone()));
     let cluster = ca.cluster_id().parse().context("the cluster's keys contain no cluster id")?;
     let ids = SharedIds::random()?;

@@ -17,6 +17,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_consensus::store::Store;
 use controller_core::{NodeDescription, underlay};
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
@@ -31,7 +32,6 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::ca::Role;
-use crate::store::Store;
 use crate::tls::VerifiedPeer;
 
 const FIRST_BACK_OFF: Duration = Duration::from_millis(100);

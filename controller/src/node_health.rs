@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::underlay::{self, NodeHealth};
 use controller_core::{NodeId, State, health};
 use parking_lot::Mutex;
 use proto::v1::{self, node_path};
 use tokio::time::{Instant, sleep};
 
-use crate::clock::clock;
 use crate::context::Context;
 use crate::{convert, status};
 

@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use axum::response::{IntoResponse as _, Response};
+use controller_base::clock::clock;
+use controller_consensus::SyncTimes;
 use controller_core::{State, Timestamp, certificates};
-use http::{StatusCode, header::CONTENT_TYPE};
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
 use metrics::{Histogram, Labels, Metrics, Router};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::clock::clock;
-use crate::consensus::SyncTimes;
 use crate::context::Context;
 use crate::convert;
 

@@ -16,13 +16,13 @@ pub(crate) mod together;
 use std::time::Duration;
 
 use container_spec::mount::backup::Keys;
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, Sealed, State, protection, try_apply};
 use proto::v1;
 
 use crate::ca::{Ca, CaError};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::file_value;

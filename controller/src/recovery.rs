@@ -6,26 +6,26 @@
 
 mod source;
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
+use controller_base::clock::clock;
+use controller_consensus::{EngineLog, LogError, RaftError, begin, replay};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, NodeId, Refusal, Release, State, apply};
 use proto::v1::GetPositionRequest;
 use proto::v1::controller_entry_client::ControllerEntryClient;
 use tokio::time::timeout;
 
-pub use self::source::Source;
 use crate::backup::{BackupError, Saved};
 use crate::ca::{Ca, CaError};
-use crate::clock::clock;
-use crate::consensus::{EngineLog, LogError, RaftError, begin, replay};
 use crate::member_id::{FOUNDER, MemberId, MemberIdError};
 use crate::node_client::{Destination, NodeClients};
 use crate::tls::{self, OwnCertificate, TlsError};
 use crate::unlock::{self, UnlockError};
+
+pub use self::source::Source;
 
 /// How long another controller may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

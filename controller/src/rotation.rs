@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use controller_base::clock::clock;
+use controller_consensus::store::{Store, settled};
 use controller_core::{Cluster, Command, State};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::ca::{Ca, fingerprint};
-use crate::clock::clock;
-use crate::store::{Store, settled};
 use crate::tls::{OwnCertificate, TlsError};
 
 /// How often is looked, beside after each change: nodes go away without one.

@@ -12,6 +12,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use controller_base::closing::{Closing, GRACE};
+use controller_base::ids::SharedIds;
+use controller_consensus::own::Own;
+use controller_consensus::store::Store;
 use controller_core::NetworkPools;
 use proto::v1;
 use tokio::net::TcpListener;
@@ -30,17 +34,14 @@ use crate::api::{
     StacksApi, SteerApi, SwarmApi, TrustApi, UsersApi,
 };
 use crate::ca::{Ca, CaError};
-use crate::context::{Closing, Context, GRACE};
+use crate::context::Context;
 use crate::dispatch::{CatalogApi, DispatchApi};
 use crate::group::{self, EntryApi, NodeEntryApi, RaftApi};
 use crate::identity::IdentityApi;
-use crate::ids::SharedIds;
 use crate::leader::LeaderHandle;
 use crate::node_client::NodeClients;
-use crate::own::Own;
 use crate::rotation;
 use crate::steering::Steering;
-use crate::store::Store;
 use crate::tls::{self, Limits, OwnCertificate, TlsError};
 use crate::usage::Usage;
 

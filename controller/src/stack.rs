@@ -3,6 +3,9 @@
 
 use std::time::{Duration, Instant};
 
+use controller_base::clock::clock;
+use controller_base::pace;
+use controller_consensus::store::{ProposeError, settled};
 use controller_core::command::VolumeChange;
 use controller_core::rollout::step::{self, Deployer};
 use controller_core::volume::survey::Survey;
@@ -13,11 +16,9 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::store::{ProposeError, settled};
-use crate::{pace, registry_login};
+use crate::registry_login;
 
 /// How often to look when nothing changes: services also converge and time out by the clock.
 const LOOK_EVERY: Duration = Duration::from_millis(250);

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::State;
 use controller_core::health::{self, Observed, Traffic};
 use controller_core::object::alert::{Finding, Severity};
 use proto::v1;
 
-use crate::clock::clock;
 use crate::context::Context;
 
 /// The time over which requests are counted.

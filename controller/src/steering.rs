@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use controller_base::clock::clock;
 use controller_core::steering::{self, INTERVAL, Query, Sample};
 use controller_core::{Clock, Command, NodeId, Service, ServiceId, State, Timestamp};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::clock::clock;
 use crate::context::Context;
 
 const MAX_CONCURRENT_PROPOSALS: usize = 64;

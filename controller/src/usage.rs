@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::{NodeId, ServiceId, State, TaskState};
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
@@ -34,7 +35,6 @@ use self::history::History;
 use self::live::Live;
 use self::query::{Query, TIERS};
 use self::sums::Sample;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 

@@ -4,9 +4,10 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::consensus::{self, MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
 use controller::leader::{self, LeaderHandle};
-use controller::store::Store;
+use controller_base::clock;
+use controller_consensus::store::Store;
+use controller_consensus::{MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
 use controller_core::command::TaskStatus;
 use controller_core::{
     Command, ContainerSpec, Ids, ImageSource, NodeDescription, NodeId, Resources, Role, ServiceSpec, State,
@@ -28,12 +29,13 @@ struct Rig {
 
 async fn rig() -> Result<Rig, Box<dyn Error>> {
     let log = Arc::new(MemoryLog::new());
-    let (store, thread) = consensus::start(&RaftSettings::single(1), SnapshotPolicy::default(), log)?;
+    let (store, thread) =
+        controller_consensus::start(&RaftSettings::single(1), SnapshotPolicy::default(), log)?;
     let (leader, run) = leader::run(store.clone(), 7);
     tokio::spawn(run);
     store.status_changes().wait_for(|status| status.leading).await?;
     let mut ids = Ids::new(1);
-    let at = controller::clock::clock();
+    let at = clock::clock();
     store.propose_checked(Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at }).await?;
     let nodes = [ids.node(), ids.node()];
     for (node, name) in nodes.into_iter().zip(["n1", "n2"]) {

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
-use controller::telemetry;
+use controller_base::telemetry;
 
 const CHILD: &str = "ROADSTEAD_TEST_SPANS";
 

@@ -6,10 +6,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use controller::consensus::{LogError, LogStore, MemoryLog, Persist};
+use controller_consensus::{LogError, LogStore, MemoryLog, Persist};
+use itest::rng::Rng;
 
 use crate::queue::{MS, Time};
-use itest::rng::Rng;
 
 /// See the module.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 //!
 //! `life` is which start of a process an event was meant for: what comes after its crash is nobody's.
 
-use controller::consensus::Snapshot;
+use controller_consensus::Snapshot;
 use controller_core::{Command, NodeDescription, NodeId, State};
 use proto::v1;
 

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use controller::consensus::{Consensus, RaftInput, Standing};
 use controller::group::is_over_for;
+use controller_consensus::{Consensus, RaftInput, Standing};
 use controller_core::alerts::Timers;
 use controller_core::{Clock, Command, Control, Ids, NodeId, State, TaskStatus};
 

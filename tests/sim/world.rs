@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
-use controller::consensus::{LogError, RaftInput};
+use controller_consensus::{LogError, RaftInput};
 use controller_core::{Command, INGRESS, Ids, Input, NetworkSpec, Release, Role, Subnet, Timestamp};
+use itest::rng::Rng;
 
 use crate::event::Event;
 use crate::host::{DiskImage, Host};
@@ -17,7 +18,6 @@ use crate::people::Person;
 use crate::plan::Plan;
 use crate::queue::{MS, Queue, SECOND, Time};
 use crate::wire::Line;
-use itest::rng::Rng;
 
 /// Lines of the story that are kept.
 const STORY: usize = 400;

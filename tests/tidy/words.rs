@@ -34,8 +34,8 @@ const PURE: &[&str] = &[
     "agent/network/src/floating/election",
     "lib/spec/src",
     "agent/task/src",
-    "controller/src/consensus/driver.rs",
-    "controller/src/consensus/step.rs",
+    "controller/consensus/src/driver.rs",
+    "controller/consensus/src/step.rs",
     "controller/src/convert",
 ];
 
@@ -152,7 +152,7 @@ const RULES: &[Rule] = &[
             "controller/src/protection/node.rs",
             "controller/src/protection/together.rs",
             "controller/src/server",
-            "controller/src/telemetry.rs",
+            "controller/base/src/telemetry.rs",
             "controller/src/tls",
         ],
         in_tests: true,
@@ -193,7 +193,11 @@ const RULES: &[Rule] = &[
     time_is_an_argument("Instant"),
     Rule {
         word: "proto::",
-        within: &["controller/src/consensus", "controller/src/leader.rs", "controller/src/store.rs"],
+        within: &[
+            "controller/src/consensus",
+            "controller/src/leader.rs",
+            "controller/consensus/src/store.rs",
+        ],
         except: &[],
         in_tests: true,
         why: "the wire stays in the plumbing",

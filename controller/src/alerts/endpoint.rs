@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use controller_base::cause::root_cause;
 use controller_core::object::alert::{Receiver, ReceiverKind};
 use controller_core::{Sealed, SpecError, Timestamp};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -11,7 +12,6 @@ use serde::{Deserialize, Serialize};
 
 use super::message::{self, Message};
 use crate::ca::{Ca, CaError};
-use crate::cause::root_cause;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// URL, headers and template together.

@@ -1,10 +1,10 @@
 //! Refuses calls by which a user would get more of the hosts than an administrator has allowed. The rules are in
 //! [`crate::host_access`]; here are the ways that lead to them: specifications, rollbacks, secrets and configs, node labels.
 
+use controller_base::caller::Caller;
 use controller_core::{File, State};
 use proto::v1;
 
-use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{convert, host_access};
 

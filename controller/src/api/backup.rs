@@ -5,12 +5,12 @@ pub(super) mod plan;
 mod policy;
 mod restore;
 
+use controller_base::caller::Caller;
 use controller_core::{State, protection};
 use proto::v1::backups_server::Backups;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::caller::Caller;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::protection::{cluster, node, refused, restore as restoring, together};

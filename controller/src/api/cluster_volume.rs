@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use container_spec::mount::cluster::{MAX_SIZE, Options};
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::cluster_volume::group::{Group, Groups};
 use controller_core::cluster_volume::{failover, moves};
 use controller_core::command::VolumeChange;
@@ -19,8 +21,6 @@ use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use super::node::find as find_node;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::convert::cluster_volume::milliseconds;

@@ -1,5 +1,7 @@
 //! The Controllers service: who the controllers are, who of them votes, and a backup of what they know.
 
+use controller_base::caller::Caller;
+use controller_consensus::Member;
 use controller_core::{Command, Controller, Standing, State};
 use proto::v1::controllers_server::Controllers;
 use proto::{Reply, Responses, v1};
@@ -8,8 +10,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::backup::{self, Saved};
-use crate::caller::Caller;
-use crate::consensus::Member;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::group::is_safe_without;

@@ -4,17 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_consensus::store::ProposeError;
 use controller_core::{Command, File, FileKind, FileVersion, Refusal, Sealed, SpecError, State, UpdateState};
 use proto::v1::secrets_server::Secrets;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use super::access;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::store::ProposeError;
 use crate::{convert, file_value};
 
 /// How often a change that names no version is made anew because somebody else was faster.

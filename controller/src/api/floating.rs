@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use controller_base::caller::Caller;
+use controller_consensus::store::ProposeError;
 use controller_core::{Command, NodeId, Refusal, SpecError};
 use parking_lot::Mutex;
 use proto::v1::failover_report::Role;
@@ -15,10 +17,8 @@ use proto::{Reply, v1};
 use tonic::service::Routes;
 use tonic::{Request, Response};
 
-use crate::caller::Caller;
 use crate::context::{Context, known_node};
 use crate::error::ApiError;
-use crate::store::ProposeError;
 
 /// An older report is not shown to users.
 const MAX_SHOWN_AGE: Duration = Duration::from_secs(3);

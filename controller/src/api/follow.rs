@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use container_spec::image::with_digest;
+use controller_base::clock::clock;
 use controller_core::{Command, Service, ServiceSpec};
 
 use super::{image, trust};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::registry_login;
 

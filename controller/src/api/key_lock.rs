@@ -1,11 +1,11 @@
 //! The KeyLock service: whether controllers keep the cluster's keys locked on their disks, and with what.
 
+use controller_base::caller::Caller;
 use proto::v1::key_lock_server::KeyLock;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use crate::ca::UnlockKey;
-use crate::caller::Caller;
 use crate::context::Context;
 use crate::error::ApiError;
 

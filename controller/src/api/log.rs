@@ -12,8 +12,9 @@ mod stack_revision;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::stream::BoxStream;
-use futures::{StreamExt as _, stream};
+use controller_base::caller::Caller;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
 use proto::v1;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -23,7 +24,6 @@ use tracing::Instrument as _;
 
 use self::feed::Feed;
 use self::query::Query;
-use crate::caller::Caller;
 use crate::context::Context;
 use crate::error::ApiError;
 

@@ -1,15 +1,15 @@
 //! Networks of the cluster. A range that is not named is chosen here, from the pool that this controller was given, and
 //! becomes part of what is proposed.
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_consensus::store::ProposeError;
 use controller_core::{Command, Network, State};
 use proto::v1;
 
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::store::ProposeError;
 
 /// How often a range is chosen anew because somebody else got it first.
 const ATTEMPTS: usize = 5;

@@ -6,6 +6,9 @@ mod event;
 
 use std::collections::BTreeSet;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_consensus::store::settled;
 use controller_core::health::Replicas;
 use controller_core::{ADMIN, UserRole};
 use futures::StreamExt as _;
@@ -14,11 +17,8 @@ use proto::{Reply, Responses, v1};
 use tonic::service::Routes;
 use tonic::{Request, Response};
 
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::status;
-use crate::store::settled;
 
 /// Serves ClusterStatus, EventFeed and Alerts.
 #[derive(Clone, Debug)]

@@ -7,18 +7,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use container_spec::task::SLOT_LABEL;
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_base::telemetry::current_traceparent;
 use controller_core::one_off::{self, Overrides, Place};
 use controller_core::{Command, ImageSource, Login, Service, ServiceId, ServiceSpec, State};
-use proto::v1::{self, volumes_client::VolumesClient};
+use proto::v1;
+use proto::v1::volumes_client::VolumesClient;
 use tokio::time::timeout;
 
 use super::{access, data, service};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::Destination;
-use crate::telemetry::current_traceparent;
 use crate::{convert, registry_login};
 
 /// How long a node may take to describe a volume.

@@ -4,6 +4,8 @@ mod list;
 
 use container_spec::image::{namespace, registry, split};
 use container_spec::route::Tls;
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::registry::{Change, Edit, GENERATION, Settings, Token};
 use controller_core::{ADMIN, Command, ServiceSpec, State, Timestamp, UserRole, routes};
 use proto::v1::cluster_registry_server::ClusterRegistry;
@@ -11,8 +13,6 @@ use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::ca::hash_secret;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;

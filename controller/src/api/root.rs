@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::Node;
 use proto::v1::roots_server::Roots;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use crate::ca::fingerprint;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::rotation;

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::route::Tls;
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_consensus::store::ProposeError;
 use controller_core::certificates::{self, Host, ORDERS_GENERATION, account};
 use controller_core::object::routing::{
     ChallengeKind, ExternalAccount, Issuer, RouteSettings, RoutingChange,
@@ -14,12 +17,9 @@ use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use crate::ca::Ca;
-use crate::caller::Caller;
 use crate::certificates::{account_url, check_authorities, seal_binding};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::store::ProposeError;
 
 /// Serves the Routes service.
 #[derive(Clone, Debug)]

@@ -1,16 +1,16 @@
 //! Services: what a person writes is checked, proposed, and read back once it is committed.
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_base::telemetry::current_traceparent;
 use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
 use proto::v1;
 
 use super::image::{self, Lookup};
 use super::{access, data, one_off, redact, route_check};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::telemetry::current_traceparent;
 
 pub(super) async fn create(
     context: &Context,

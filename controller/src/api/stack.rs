@@ -9,6 +9,10 @@ mod plan;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_base::pace;
+use controller_consensus::store::ProposeError;
 use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
 use proto::v1::stacks_server::Stacks;
 use proto::{Reply, Responses, v1};
@@ -16,12 +20,9 @@ use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::store::ProposeError;
 
 pub(super) use self::plan::plan_updates;
 
@@ -234,7 +235,7 @@ async fn watch(
         let Some(stack) = state.stack(name) else { return ApiError::not_found("stack", name) };
         let began = Instant::now();
         let stack = Some(shown(&state, caller, stack));
-        let pause = crate::pace::pause(began.elapsed(), MERGE, MAX_MERGE);
+        let pause = pace::pause(began.elapsed(), MERGE, MAX_MERGE);
         if stack != sent {
             sent.clone_from(&stack);
             // A reader that is gone ends this from outside.

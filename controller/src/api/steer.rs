@@ -1,6 +1,10 @@
 //! The Steer service: what people ask of services and nodes beyond making and changing them. Each call is one command,
 //! or a question that the core answers from the State.
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_base::telemetry::current_traceparent;
+use controller_consensus::store::ProposeError;
 use controller_core::forecast::{Forecast, Move, forecast};
 use controller_core::{Availability, Command, ServiceId, State, TaskId, explain, schedule};
 use proto::v1::plan_service_request::Change;
@@ -11,13 +15,9 @@ use tonic::{Request, Response, Status};
 use super::node::find as find_node;
 use super::service::find as find_service;
 use super::{access, redact};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::store::ProposeError;
-use crate::telemetry::current_traceparent;
 
 /// Serves the Steer service.
 #[derive(Clone, Debug)]

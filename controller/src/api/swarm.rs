@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_consensus::store::ProposeError;
 use controller_core::object::{SwarmChange, SwarmNetworks};
 use controller_core::reconcile::reaper::HISTORY;
 use controller_core::{Command, Node, NodeId, Refusal, SpecError};
@@ -10,11 +13,8 @@ use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use super::controller::spare;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::store::ProposeError;
 
 /// For a promoted node's agent to start its controller.
 const START_TIMEOUT: Duration = Duration::from_secs(15);

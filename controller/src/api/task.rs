@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use controller_base::clock::clock;
 use controller_core::{ServiceId, State, Task};
 use proto::v1;
 
 use super::{node, service};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;

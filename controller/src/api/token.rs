@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::{Command, Role, SpecError};
 use proto::v1;
 
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use container_spec::image::{pinned, split, with_digest};
 use container_spec::trust::{self, Requirement, Rule, Signer};
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::trust::Change;
 use controller_core::{Command, Refusal, Service, ServiceSpec};
 use futures::StreamExt as _;
@@ -19,8 +21,6 @@ use signatures::Signature;
 use tonic::{Request, Response, Status};
 
 use super::image;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::Destination;

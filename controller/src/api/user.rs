@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::{ADMIN, Command, SpecError, State, User, UserId, UserRole};
 use proto::v1::users_server::Users;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use crate::ca::{PeerName, Role, VerifiedRequest};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::{convert, host_access};

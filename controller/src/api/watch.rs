@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::{Convergence, ServiceId, State, Timestamp, convergence};
 use proto::{Responses, v1};
 use tokio::sync::mpsc;
@@ -11,8 +13,6 @@ use tonic::Status;
 use tracing::Instrument as _;
 
 use super::{service, task};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;

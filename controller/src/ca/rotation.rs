@@ -173,7 +173,7 @@ mod tests {
         let away = Ca::import(elsewhere.path(), &ca.export()).unwrap();
         for _ in 0..2 {
             let before = state.clone();
-            apply(&mut state, &ca.next_root(now, crate::clock::clock()).unwrap());
+            apply(&mut state, &ca.next_root(now, controller_base::clock::clock()).unwrap());
             assert!(ca.follow(|| state.clone()).unwrap());
             assert!(!ca.follow(|| state.clone()).unwrap());
             // Killed, and started with the State of a moment ago.
@@ -184,7 +184,7 @@ mod tests {
             // Another controller has it from the State alone.
             assert!(away.follow(|| state.clone()).unwrap());
             assert_eq!(away.export(), ca.export());
-            apply(&mut state, &Command::RetireRoot { at: crate::clock::clock() });
+            apply(&mut state, &Command::RetireRoot { at: controller_base::clock::clock() });
             assert!(ca.follow(|| state.clone()).unwrap());
         }
         let new = issue();

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::certificates::account::usable;
 use controller_core::certificates::attempt::{Attempt, Fault};
 use controller_core::object::acme::Order as StoredOrder;
@@ -18,7 +19,6 @@ use super::error::one_line;
 use super::hook::Record;
 use super::http::Https;
 use super::{Acknowledgements, Error, Vault, account, challenge_id, pem};
-use crate::clock::clock;
 
 /// How long an attempt may take, the DNS hook included.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(900);

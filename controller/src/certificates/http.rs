@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use controller_base::cause::root_cause;
+use controller_base::clock::clock;
 use controller_core::Timestamp;
 use controller_core::certificates::attempt::Fault;
 use http::{Method, StatusCode, header};
@@ -14,8 +16,6 @@ use parking_lot::Mutex;
 use reqwest::{Certificate, Client};
 
 use super::Error;
-use crate::cause::root_cause;
-use crate::clock::clock;
 
 /// How long one request may take.
 const TIMEOUT: Duration = Duration::from_secs(30);

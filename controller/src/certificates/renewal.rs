@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::certificates::attempt::{Fault, advised};
 use controller_core::certificates::limits::directory_wait;
 use controller_core::certificates::{self, ORDERS_GENERATION};
@@ -17,7 +18,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::http::Https;
 use super::{CHECK_EVERY, Error, Vault, pem};
-use crate::clock::clock;
 
 /// Between two questions about a certificate, unless the directory says otherwise.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(6 * 3600);

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_consensus::store::Store;
 use controller_core::NodeId;
 use controller_core::certificates::routers::Delivery;
 use controller_core::object::routing::Challenge;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};
-
-use crate::store::Store;
 
 /// How long routers may take to acknowledge a challenge.
 const TIMEOUT: Duration = Duration::from_secs(15);

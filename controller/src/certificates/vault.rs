@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_base::clock::clock;
+use controller_consensus::store::Store;
 use controller_core::certificates::Host;
 use controller_core::object::routing::{Failure, Issued, Issuer, KeyPair, Routing, RoutingChange};
 use controller_core::{Command, FileKind, Sealed, State, Timestamp};
@@ -10,9 +12,7 @@ use tokio::sync::Mutex;
 
 use super::{Error, pem};
 use crate::ca::Ca;
-use crate::clock::clock;
 use crate::file_value;
-use crate::store::Store;
 
 /// What the key of the internal CA is encrypted for; no host has this name.
 const AUTHORITY: &str = "the internal CA";

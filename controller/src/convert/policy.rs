@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use container_spec::settings::unless_off;
+use controller_base::calendar;
 use controller_core::{
     FailureAction, Mode, Order, Placement, RestartCondition, RestartPolicy, Schedule, Service, SpecError,
     Strategy, UpdatePolicy,
@@ -10,7 +11,6 @@ use controller_core::{
 use proto::v1;
 
 use super::{broken, unknown};
-use crate::calendar;
 
 /// A policy that travels in its notation.
 pub(super) fn parse<T: FromStr<Err = String>>(

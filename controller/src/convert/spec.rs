@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use controller_base::calendar;
 use controller_core::{
     ContainerSpec, EndpointMode, Logging, Options, PortMode, Protocol, PublishedPort, Resources,
     ServiceNetwork, ServiceSpec, SpecError, State, UpdatePolicy,
@@ -9,7 +10,6 @@ use controller_core::{
 use proto::v1;
 
 use super::{broken, file, options, policy, unknown};
-use crate::calendar;
 
 /// Parses and validates what a person asks for, of a service that is new or was as `before`.
 ///

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use container_spec::image::{is_digest, pinned};
+use controller_base::clock::clock;
 use controller_core::registry::{Access, Change, Edit, Manifest, Repository, Token, copies};
 use controller_core::{Command, Node, NodeId, State, peers};
 use proto::v1::catalog_server::Catalog;
@@ -12,7 +13,6 @@ use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::ca::hash_secret;
-use crate::clock::clock;
 use crate::context::{Context, known_node};
 use crate::convert;
 use crate::error::ApiError;

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::{Command, NodeDescription, NodeId, State, TaskStatus};
 use parking_lot::Mutex;
 use proto::v1::session_request::Message as Up;
@@ -12,7 +13,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;

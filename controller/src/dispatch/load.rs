@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_base::clock::clock;
 use controller_core::{NodeId, steering};
 use proto::v1::load_server::Load;
 use proto::{Reply, Responses, Streaming, v1};
@@ -10,7 +11,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::DispatchApi;
-use crate::clock::clock;
 use crate::context::{Context, known_node};
 use crate::convert;
 use crate::error::ApiError;

@@ -4,11 +4,13 @@
 
 use std::time::{Duration, Instant};
 
+use controller_base::pace;
 use controller_core::assign::{AssignmentDiff, AssignmentSet};
 use controller_core::fabric::fabric;
 use controller_core::peers::image_peers;
 use controller_core::{NodeId, State};
-use proto::v1::{self, session_response::Message as Down};
+use proto::v1;
+use proto::v1::session_response::Message as Down;
 use tokio::sync::Mutex;
 
 use super::round::Round;
@@ -18,7 +20,7 @@ use super::{images, volumes};
 use crate::ca::{Ca, wanted_roots};
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::{convert, file_value, grant, pace, registry_login};
+use crate::{convert, file_value, grant, registry_login};
 
 /// The shortest pause after a turn. Changes during it become one message.
 const MIN_PAUSE: Duration = Duration::from_millis(5);

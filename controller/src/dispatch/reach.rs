@@ -4,10 +4,10 @@ use std::convert::Infallible;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::{Command, NodeDescription, NodeId, underlay};
 use parking_lot::Mutex;
 
-use crate::clock::clock;
 use crate::context::Context;
 use crate::node_client::{Destination, Ways};
 use crate::node_health::Observation;

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_base::clock::clock;
+use controller_consensus::store::settled;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::control::{HEARTBEAT, LEASE};
 use controller_core::{Cluster, Command, NodeDescription, NodeId, State};
@@ -18,11 +20,9 @@ use tracing::Instrument as _;
 
 use super::registry::{Registration, Sessions};
 use super::{inbound, outbound, reach};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::store::settled;
 
 /// How long an agent may take to register.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);

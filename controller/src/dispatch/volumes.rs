@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use controller_base::clock::clock;
 use controller_core::command::VolumeChange;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, NodeId, State, cluster_volume, try_apply};
@@ -12,7 +13,6 @@ use tonic::{Request, Response};
 
 use super::DispatchApi;
 use crate::ca::Ca;
-use crate::clock::clock;
 use crate::context::known_node;
 use crate::convert::cluster_volume::milliseconds;
 use crate::error::ApiError;

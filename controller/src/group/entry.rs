@@ -6,13 +6,13 @@
 
 use std::time::SystemTime;
 
+use controller_base::clock::clock;
 use controller_core::{Command, Event, Release};
 use proto::v1::controller_entry_server::ControllerEntry;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::ca::{PeerName, Role, VerifiedRequest, hash_secret};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::tls::Peer;

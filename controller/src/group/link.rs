@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+use controller_consensus::Letter;
+use controller_consensus::own::{Exile, Own};
+use controller_consensus::store::Store;
 use futures::stream;
 use proto::v1::raft_client::RaftClient;
 use proto::v1::{RaftMessages, RaftSnapshotPiece};
@@ -11,10 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status};
 
 use super::{ADDRESS, INCARNATION};
-use crate::consensus::Letter;
 use crate::node_client::{Destination, NodeClients};
-use crate::own::{Exile, Own};
-use crate::store::Store;
 
 /// Before the next attempt. Short: an election may wait for it.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use controller_base::clock::clock;
+use controller_consensus::Member;
 use controller_core::{Command, Controller, Release, State};
 use proto::v1::DescribeRequest;
 use proto::v1::controller_entry_client::ControllerEntryClient;
@@ -11,8 +13,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::plan::{Step, View};
 use crate::ca::fingerprint;
-use crate::clock::clock;
-use crate::consensus::Member;
 use crate::context::Context;
 use crate::node_client::Destination;
 

@@ -1,11 +1,11 @@
 //! The NodeEntry service: what a node asks for itself while it joins, and when it has been promoted.
 
+use controller_base::clock::clock;
 use controller_core::{Availability, Command, Node, NodeStatus};
 use proto::v1::node_entry_server::NodeEntry;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use crate::clock::clock;
 use crate::context::{Context, known_node};
 use crate::convert;
 use crate::error::ApiError;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use controller_consensus::{Member, MemberChange};
 use controller_core::{Standing, State};
-
-use crate::consensus::{Member, MemberChange};
 
 /// A learner that lacks fewer entries than this gets its vote: it catches up while the change is under way.
 const CLOSE: u64 = 100;

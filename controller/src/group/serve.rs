@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
+use controller_consensus::own::Exile;
 use proto::v1::raft_server::Raft;
 use proto::v1::{RaftMessages, RaftMessagesResponse, RaftSnapshotPiece, RaftSnapshotResponse};
 use proto::{Reply, Streaming};
@@ -10,7 +11,6 @@ use tonic::{Request, Response, Status};
 
 use super::{ADDRESS, INCARNATION, is_over_for};
 use crate::context::Context;
-use crate::own::Exile;
 use crate::tls::Peer;
 
 /// The largest snapshot that is taken, in bytes; a State of a million tasks has some 500 MB.

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use controller_base::clock::clock;
+use controller_consensus::store::Store;
 use controller_core::{Command, Role};
 
 use super::{Keys, KeysError};
 use crate::ca::JoinToken;
-use crate::clock::clock;
-use crate::store::Store;
 
 const LIFE: Duration = Duration::from_secs(48 * 60 * 60);
 /// How often it is looked at; a new leader does so at once.
@@ -80,13 +80,13 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::consensus::{self, MemoryLog, RaftSettings, SnapshotPolicy};
+    use controller_consensus::{MemoryLog, RaftSettings, SnapshotPolicy};
 
     #[tokio::test]
     async fn the_tokens_of_the_file_are_valid_and_those_that_left_it_are_not() {
         let log = Arc::new(MemoryLog::new());
         let (store, raft) =
-            consensus::start(&RaftSettings::single(1), SnapshotPolicy::default(), log).unwrap();
+            controller_consensus::start(&RaftSettings::single(1), SnapshotPolicy::default(), log).unwrap();
         store.status_changes().wait_for(|status| status.leading).await.unwrap();
         let is_valid = |hash: &str| store.state().token(hash).is_some_and(|token| token.expires > clock());
         let token = |hash: &str| Tokens::from([(hash.to_owned(), Role::Agent)]);

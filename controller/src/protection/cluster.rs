@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use controller_base::calendar;
+use controller_base::clock::clock;
 use controller_core::cluster_volume::{self, owner};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::protection::{BackupPolicy, ClusterBackup};
@@ -12,10 +14,9 @@ use proto::v1;
 
 use super::{IMAGES_REPOSITORY, STATE_REPOSITORY, node, refused, together};
 use crate::backup::{self, Saved};
-use crate::clock::clock;
 use crate::context::Context;
+use crate::convert;
 use crate::error::ApiError;
-use crate::{calendar, convert};
 
 /// Until the first backup, so that whoever has set it up can read its warnings.
 const FIRST_DELAY: Duration = Duration::from_secs(60);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::protection;
 use controller_core::registry::copies::ready_holders;
@@ -9,7 +10,6 @@ use proto::v1;
 use tokio::time::{Instant, sleep};
 
 use super::{IMAGES_REPOSITORY, cluster, node, record, restore};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 

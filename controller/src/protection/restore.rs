@@ -1,13 +1,14 @@
 //! Restores in place. The data is fetched beside the running volume, and one log entry then puts it in its place.
 
-use container_spec::mount::{backup::check_repository, is_volume_name};
+use container_spec::mount::backup::check_repository;
+use container_spec::mount::is_volume_name;
+use controller_base::clock::clock;
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::protection::DiskVolume;
 use controller_core::{Command, Node, State, protection};
 use proto::v1;
 
 use super::{choose, node, refused};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 

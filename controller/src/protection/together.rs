@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use controller_base::clock::clock;
 use controller_core::{Node, NodeId, State};
 use futures::future::try_join_all;
 use proto::{Streaming, v1};
@@ -9,7 +10,6 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{node, refused};
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 

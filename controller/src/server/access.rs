@@ -11,6 +11,10 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::SystemTime;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_base::telemetry;
+use controller_consensus::store::{ProposeError, Store};
 use controller_core::{ADMIN, Command, State, UserRole};
 use proto::rules::{self, Callers, Daemon, Rpc};
 use tonic::Status;
@@ -20,11 +24,7 @@ use tracing::{Instrument as _, Span};
 
 use super::forward;
 use crate::ca::{PeerName, Role, fingerprint};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::error::ApiError;
-use crate::store::{ProposeError, Store};
-use crate::telemetry;
 use crate::tls::Peer;
 
 /// Authorises one call. If it counts as a user's, returns that user.

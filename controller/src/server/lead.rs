@@ -9,6 +9,8 @@ use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
+use controller_base::cause::root_cause;
+use controller_base::telemetry::current_traceparent;
 use http::HeaderName;
 use proto::rules::{Consistency, Rpc};
 use tokio::time::timeout;
@@ -17,11 +19,9 @@ use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt as _};
 
 use super::caller::{Forwarded, state_caller};
-use crate::cause::root_cause;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::{Destination, NotConnected};
-use crate::telemetry::current_traceparent;
 
 /// Metadata of a caller that is content with what any controller knows.
 const STALE: HeaderName = HeaderName::from_static("roadstead-stale");

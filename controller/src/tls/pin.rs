@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_base::cause;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{CertificateError, ClientConfig, Error};
@@ -53,7 +54,7 @@ pub(crate) async fn controller(address: &str, config: Arc<ClientConfig>) -> Resu
     let connecting = endpoint.connect_with_connector(connector);
     match tokio::time::timeout(CONNECT, connecting).await {
         Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(crate::cause::root_cause(&error)),
+        Ok(Err(error)) => Err(cause::root_cause(&error)),
         Err(_) => Err("timed out".to_owned()),
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use controller_base::clock::clock;
 use controller_core::Controller;
 use proto::v1::{self, UsageKind};
 use tokio::time::{sleep, timeout};
@@ -12,7 +13,6 @@ use super::figures::Point;
 use super::query::TIERS;
 use super::{INTERVAL, INTERVAL_MS, Key, Round};
 use crate::api::usage::{Peer, PeerError};
-use crate::clock::clock;
 use crate::context::Context;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use controller::consensus::RaftInput;
+use controller_consensus::RaftInput;
 use proptest::prelude::*;
 
 use crate::world::{World, change};

@@ -4,8 +4,10 @@ mod agreement;
 mod member;
 mod world;
 
-use controller::consensus::{Consensus, LogStore, MemoryLog, OpenError, RaftInput, RaftOutput, RaftSettings};
 use std::sync::Arc;
+
+use controller_consensus::{Consensus, LogStore, MemoryLog, OpenError, RaftInput, RaftOutput, RaftSettings};
+
 use world::{World, change, proposal};
 
 fn kinds(outputs: &[RaftOutput]) -> Vec<&'static str> {

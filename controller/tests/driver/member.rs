@@ -1,6 +1,6 @@
 //! Joining, leaving, handing over, and reading what is committed.
 
-use controller::consensus::{MemberChange, RaftInput};
+use controller_consensus::{MemberChange, RaftInput};
 
 use crate::world::{World, change, proposal};
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use controller::consensus::{
+use controller_consensus::{
     Consensus, LogStore, MemberChange, MemoryLog, Persist, Proposal, RaftInput, RaftOutput, RaftSettings,
     Snapshot, Standing,
 };

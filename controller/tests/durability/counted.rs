@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use controller::consensus::{Batch, Contents, LogError, LogStore, MemoryLog, Snapshot};
+use controller_consensus::{Batch, Contents, LogError, LogStore, MemoryLog, Snapshot};
 use raft::eraftpb::{Entry, HardState};
 
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use std::process::{Command as Process, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use controller::consensus::EngineLog;
+use controller_consensus::EngineLog;
 use futures::future::join_all;
 
 use super::{OFTEN, Outcome, bootstrap, has_token, open, token};

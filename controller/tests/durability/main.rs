@@ -8,19 +8,20 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::consensus::{
-    self, EngineLog, LogStore, MemoryLog, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
+use controller_consensus::store::{ProposeError, Store};
+use controller_consensus::{
+    EngineLog, LogStore, MemoryLog, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
 };
-use controller::store::{ProposeError, Store};
 use controller_core::{Command, Event, Ids, Role, State, Timestamp};
-use counted::Counted;
 use futures::future::join_all;
+
+use counted::Counted;
 
 type Outcome = Result<(), Box<dyn Error>>;
 
 /// Starts the thread on a log and waits until it leads.
 async fn open(log: Arc<dyn LogStore>, policy: SnapshotPolicy) -> Result<(Store, RaftThread), Box<dyn Error>> {
-    let (store, thread) = consensus::start(&RaftSettings::single(1), policy, log)?;
+    let (store, thread) = controller_consensus::start(&RaftSettings::single(1), policy, log)?;
     store.status_changes().wait_for(|status| status.leading).await?;
     Ok((store, thread))
 }

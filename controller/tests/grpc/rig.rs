@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use controller::ca::{Ca, PeerName, Role, VerifiedRequest};
-use controller::consensus::{MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
-use controller::ids::SharedIds;
-use controller::own::Own;
 use controller::server::Services;
-use controller::store::Store;
 use controller::tls::Limits;
+use controller_base::ids::SharedIds;
+use controller_consensus::own::Own;
+use controller_consensus::store::Store;
+use controller_consensus::{MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
 use controller_core::{Command, NetworkPools, NodeId, Timestamp};
 use proto::v1;
 use proto::v1::control_client::ControlClient;
@@ -51,7 +51,7 @@ impl Rig {
         let ca = Ca::open_or_create(&dir.path().join("ca")).unwrap();
         let log = Arc::new(MemoryLog::new());
         let settings = RaftSettings::single(1);
-        let (store, raft) = controller::consensus::start(&settings, SnapshotPolicy::default(), log).unwrap();
+        let (store, raft) = controller_consensus::start(&settings, SnapshotPolicy::default(), log).unwrap();
         let (handle, run) = controller::leader::run(store.clone(), 1);
         let leader = tokio::spawn(run);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -7,7 +7,7 @@ use crate::rig::{Rig, spec};
 
 #[tokio::test]
 async fn the_callers_trace_reaches_the_agent_with_the_assignment() {
-    let _telemetry = controller::telemetry::start();
+    let _telemetry = controller_base::telemetry::start();
     let rig = Rig::start().await;
     let (_, card) = rig.node("n1").await;
     let (mut agent, _) = Agent::join(&rig, &card, "127.0.0.1:1").await;

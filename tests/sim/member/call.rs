@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::consensus::RaftInput;
+use controller_consensus::RaftInput;
 use controller_core::{Command, ImageSource};
 
 use super::{Purpose, Reader, cluster_volume};

@@ -1,8 +1,8 @@
 //! What a controller does for cluster volumes outside of its decisions: takes reports, renews leases, and starts the moves
 //! and failovers that people ask for.
 
-use controller::consensus::RaftInput;
 use controller::convert;
+use controller_consensus::RaftInput;
 use controller_core::cluster_volume::group::Groups;
 use controller_core::cluster_volume::{self, failover, moves};
 use controller_core::command::VolumeChange;

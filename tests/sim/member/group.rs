@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use controller::consensus::{MemberChange, RaftInput};
 use controller::group::{Step, View, is_safe_without, successor};
+use controller_consensus::{MemberChange, RaftInput};
 use controller_core::Command;
 
 use super::Purpose;

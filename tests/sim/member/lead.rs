@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use controller::consensus::{Proposal, RaftInput, encode_command};
+use controller_consensus::{Proposal, RaftInput, encode_command};
 use controller_core::control::{GAP, LEASE};
 use controller_core::{Change, Command, Input, NodeId, NodeStatus, TaskStatus, Timestamp};
 

@@ -1,6 +1,6 @@
 //! What the `raft` thread of a controller does: performs what the driver says, in order.
 
-use controller::consensus::{
+use controller_consensus::{
     Consensus, LogStore as _, OpenError, RaftInput, RaftOutput, RaftSettings, Snapshot, decode_command,
 };
 use controller_core::{Clock, Control, Event as Change, Ids, State, history};

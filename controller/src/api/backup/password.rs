@@ -2,14 +2,14 @@
 //! the old one after that, so every backup opens at every moment.
 
 use container_spec::mount::backup::Keys;
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::object::protection::BackupPolicy;
 use controller_core::{Command, FileKind, Node, State, protection};
 use proto::v1;
 use tonic::Status;
 
 use super::policy;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::protection::{

@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use container_spec::mount::backup::{Backup, Keys, OPT_OUT_LABEL};
-use container_spec::mount::{Kind, Mount, cluster::Options};
-use controller_core::volume::{self, Source, group::all_sources, survey::Survey};
+use container_spec::mount::cluster::Options;
+use container_spec::mount::{Kind, Mount};
+use controller_base::clock::clock;
+use controller_core::volume::group::all_sources;
+use controller_core::volume::survey::Survey;
+use controller_core::volume::{self, Source};
 use controller_core::{FileKind, StackContent, State, cluster_volume, protection};
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
 use tonic::Code;
 
 use crate::api::cluster_volume::check;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::file_value;

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use container_spec::mount::backup::{Backup, Keys, duration_text};
 use container_spec::mount::cluster::Options;
+use controller_base::calendar;
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::protection::BackupPolicy;
 use controller_core::{Command, Schedule, State, protection};
@@ -12,9 +15,6 @@ use proto::v1;
 use tonic::Status;
 
 use crate::backup::MIN_PASSPHRASE_CHARS;
-use crate::calendar;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::protection::{STATE_REPOSITORY, cluster, for_nodes, node, refused, seal};

@@ -1,11 +1,12 @@
 //! Restores one volume, or those of a stack, under their own names.
 
-use controller_core::cluster_volume::{self, group::Groups, remedy};
+use controller_base::caller::Caller;
+use controller_core::cluster_volume::group::Groups;
+use controller_core::cluster_volume::{self, remedy};
 use controller_core::{Node, State, protection, try_apply};
 use proto::v1;
 
 use crate::api::cluster_volume::replace;
-use crate::caller::Caller;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::protection::{choose, refused, restore};

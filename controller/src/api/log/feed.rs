@@ -6,6 +6,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_base::clock;
+use controller_base::telemetry::current_traceparent;
 use controller_core::{NodeId, TaskId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -20,7 +22,6 @@ use super::{Batch, older_agent};
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::{Destination, NotConnected};
-use crate::telemetry::current_traceparent;
 
 /// Between two looks at the State while waiting, and between two attempts.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -118,7 +119,7 @@ impl Feed {
             allowed_services: self.query.allowed_services(),
             resume_ns: self.resume_ns.clone(),
         };
-        let mut began_ns = crate::clock::clock().0.saturating_mul(1_000_000);
+        let mut began_ns = clock::clock().0.saturating_mul(1_000_000);
         let mut call = traced(request.clone());
         call.metadata_mut().insert(STACK_SINCE, self.query.stack_since_ms.into());
         let mut client = TaskLogsClient::new(channel.clone());

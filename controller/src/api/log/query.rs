@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::{NodeId, ServiceId, SpecError, State, Task, TaskState, User};
 use proto::v1;
 use tonic::Status;
 
 use super::stack_revision::RevisionFilter;
-use crate::api::redact;
-use crate::api::task;
-use crate::caller::Caller;
-use crate::clock::clock;
+use crate::api::{redact, task};
 use crate::error::ApiError;
 
 /// The most bytes in a pattern.

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_consensus::store::ProposeError;
 use controller_core::health::CHECKS;
 use controller_core::object::alert::{AlertChange, Receiver, ReceiverKind, Severity, Silence};
 use controller_core::{ADMIN, Command, Refusal, SpecError};
@@ -11,11 +14,8 @@ use tonic::{Request, Response};
 
 use super::ObserveApi;
 use crate::alerts::{self, Endpoint};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::error::ApiError;
 use crate::status;
-use crate::store::ProposeError;
 
 const MAX_NAME_BYTES: usize = 63;
 const MAX_TEXT_BYTES: usize = 1024;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::{ADMIN, Timestamp, UserRole};
 use futures::StreamExt as _;
 use proto::v1::event_feed_server::EventFeed;
@@ -13,8 +15,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::ObserveApi;
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::events::{Filter, Position};

@@ -4,25 +4,26 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_base::suggest;
+use controller_consensus::store::ProposeError;
+use controller_core::rollout::{self, first_start};
 use controller_core::volume::survey::Survey;
 use controller_core::{
-    ADMIN, Action, Command, Difference, NetworkSpec, Refusal, StackContent, StackNetwork, StackRevision,
-    StackState, StackStep, State, Timestamp, is_of_stack, rollout, routes, try_apply,
+    ADMIN, Action, Command, Difference, NetworkSpec, PublishedPort, Refusal, StackContent, StackNetwork,
+    StackRevision, StackState, StackStep, State, Timestamp, is_of_stack, routes, try_apply,
 };
-use controller_core::{PublishedPort, rollout::first_start};
-use proto::v1::{self, stack_change::To};
+use proto::v1;
+use proto::v1::stack_change::To;
 use tonic::Status;
 
-use super::{compose, folders};
-use super::{content, describe};
+use super::{compose, content, describe, folders};
 use crate::api::follow::{self, Update};
 use crate::api::{access, backup, cluster_volume, data, route_check, trust};
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::store::ProposeError;
-use crate::{convert, near, stack};
+use crate::{convert, stack};
 
 /// A change that is ready to be proposed.
 pub(super) struct Plan {
@@ -415,7 +416,7 @@ fn try_services(
         let made = stack::make(trial.context, &mut state, trial.stack, &content, service, trial.at);
         made.map_err(|error| match error {
             ApiError::Propose(ProposeError::Refused(why)) => {
-                ProposeError::Refused(near::refused_in_stack(&state, why)).into()
+                ProposeError::Refused(suggest::refused_in_stack(&state, why)).into()
             }
             other => other,
         })

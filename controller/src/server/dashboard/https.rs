@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use controller_base::clock::clock;
 use controller_core::certificates;
 use controller_core::dashboard::DashboardUrl;
 use hyper::server::conn::http1;
@@ -18,7 +19,6 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use crate::certificates::open_key;
-use crate::clock::clock;
 use crate::context::Context;
 
 /// Further connections wait to be accepted. WebSockets, which need a login, do not count.

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_base::caller::Caller;
+use controller_base::clock::clock;
+use controller_base::ids::RandomError;
 use controller_core::dashboard::DashboardUrl;
 use controller_core::{ADMIN, Command, State, User, UserId, UserRole};
 use parking_lot::Mutex;
@@ -17,11 +20,8 @@ use tokio::time::{Instant, timeout};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use crate::caller::Caller;
-use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::ids::RandomError;
 use crate::node_client::Destination;
 
 const CODE_LIFETIME: Duration = Duration::from_secs(60);

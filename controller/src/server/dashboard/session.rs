@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use controller_base::clock::clock;
 use controller_core::Timestamp;
 use controller_core::dashboard::DashboardUrl;
 use dashboard::{Connection, Sessions, Transport};
@@ -17,7 +18,6 @@ use tower::ServiceBuilder;
 
 use super::LoginApi;
 use crate::ca::{PeerName, Role};
-use crate::clock::clock;
 use crate::error::ApiError;
 use crate::server::access::AccessLayer;
 use crate::server::forward::ForwardLayer;
