@@ -2,54 +2,34 @@
 //! only hands each call to the resource it is about; authorisation happened
 //! before (`server/access.rs`), conversion and errors have modules of their own.
 
-mod access;
-mod backup;
+pub(crate) mod backup;
 mod cluster;
-mod cluster_volume;
-mod controller;
+pub(crate) mod cluster_volume;
+pub(crate) mod controller;
 mod data;
 mod event;
-mod file;
-mod floating;
+pub(crate) mod file;
+pub(crate) mod floating;
 pub(crate) mod follow;
 mod image;
-mod key_lock;
 mod log;
 mod network;
 mod node;
 pub(crate) mod observe;
 mod one_off;
-pub(crate) mod redact;
-mod registry;
-mod root;
-mod route;
+pub(crate) mod registry;
+pub(crate) mod route;
 mod route_check;
 mod service;
-mod stack;
-mod steer;
-mod swarm;
+pub(crate) mod stack;
+pub(crate) mod steer;
+pub(crate) mod swarm;
 mod task;
 mod token;
-mod trust;
+pub(crate) mod trust;
 pub(crate) mod usage;
-mod user;
+pub(crate) mod user;
 mod watch;
-
-pub(crate) use self::backup::BackupsApi;
-pub(crate) use self::cluster_volume::ClusterVolumesApi;
-pub(crate) use self::controller::ControllersApi;
-pub(crate) use self::file::SecretsApi;
-pub(crate) use self::floating::FloatingApi;
-pub(crate) use self::key_lock::KeyLockApi;
-pub(crate) use self::network::find as find_network;
-pub(crate) use self::registry::RegistryApi;
-pub(crate) use self::root::RootsApi;
-pub(crate) use self::route::RoutesApi;
-pub(crate) use self::stack::StacksApi;
-pub(crate) use self::steer::SteerApi;
-pub(crate) use self::swarm::SwarmApi;
-pub(crate) use self::trust::TrustApi;
-pub(crate) use self::user::UsersApi;
 
 use controller_base::caller::Caller;
 use proto::v1::control_server::Control;
@@ -57,19 +37,6 @@ use proto::{Reply, Responses, v1};
 use tonic::{Request, Response};
 
 use crate::context::Context;
-
-/// A shorter prefix is too likely to be the name of an object that is gone, such as `db` or `n1`.
-const MIN_ID_PREFIX: usize = 6;
-
-/// The only object whose id begins with `prefix`.
-fn by_id_prefix<'a, T>(
-    objects: impl Iterator<Item = &'a T>,
-    prefix: &str,
-    id: impl Fn(&T) -> &str,
-) -> Option<&'a T> {
-    let mut found = objects.filter(|object| prefix.len() >= MIN_ID_PREFIX && id(object).starts_with(prefix));
-    found.next().filter(|_| found.next().is_none())
-}
 
 /// Serves the Control service.
 #[derive(Clone, Debug)]

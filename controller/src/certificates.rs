@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use container_spec::route::Tls;
 use controller_base::clock::clock;
+use controller_ca::Ca;
 use controller_consensus::store::{ProposeError, Store, settled};
 use controller_core::certificates::account::Registration;
 use controller_core::certificates::attempt::Attempt;
@@ -29,7 +30,6 @@ use tokio::task::{AbortHandle, JoinSet};
 use self::acme::Acme;
 use self::error::Error;
 use self::vault::Vault;
-use crate::ca::Ca;
 
 pub(crate) use self::account::{account_url, seal_binding};
 pub(crate) use self::http::check_authorities;

@@ -8,10 +8,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use controller_ca::keys;
 use controller_core::Subnet;
 use controller_core::dashboard::DashboardUrl;
-
-use crate::keys;
 
 /// Run a Roadstead controller, which stores the cluster state and schedules tasks on nodes.
 ///

@@ -4,19 +4,17 @@ use std::sync::Arc;
 
 use controller_base::closing::Closing;
 use controller_base::ids::SharedIds;
+use controller_ca::Ca;
+use controller_ca::node_client::NodeClients;
 use controller_consensus::own::Own;
 use controller_consensus::store::Store;
-use controller_core::{NetworkPools, NodeId};
+use controller_core::NetworkPools;
 
 use crate::alerts::ReceiverErrors;
-use crate::ca::{Ca, Role};
 use crate::certificates::Acknowledgements;
-use crate::error::ApiError;
 use crate::events::Events;
 use crate::leader::LeaderHandle;
-use crate::node_client::NodeClients;
 use crate::steering::Steering;
-use crate::tls::Peer;
 use crate::usage::Usage;
 
 /// What every call has at hand; clones are cheap.
@@ -40,21 +38,6 @@ pub(crate) struct Context {
     pub(crate) usage: Usage,
     pub(crate) steering: Steering,
     pub(crate) closing: Closing,
-}
-
-/// The node that calls, if it still belongs to the cluster. Asked anew for each
-/// call: a certificate outlives the node's removal.
-pub(crate) fn known_node(context: &Context, extensions: &http::Extensions) -> Result<NodeId, ApiError> {
-    let peer = extensions.get::<Peer>().and_then(|peer| peer.verified.as_deref());
-    let name = peer.map(|peer| &peer.name).filter(|name| name.role == Role::Node);
-    let name = name.ok_or_else(|| ApiError::Denied("only a node may call this".to_owned()))?;
-    let id = name.id.parse().ok().filter(|id| context.store.state().node(id).is_some());
-    id.ok_or_else(|| {
-        ApiError::Denied(format!(
-            "node {} is not in this cluster; it has to join again with a token",
-            name.id
-        ))
-    })
 }
 
 #[cfg(test)]

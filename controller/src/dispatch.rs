@@ -16,7 +16,7 @@
 //! session of the same node begins, when the node leaves the cluster, when this
 //! controller stops leading, or when it stops.
 
-mod catalog;
+pub(crate) mod catalog;
 mod container;
 mod floating;
 mod images;
@@ -34,15 +34,14 @@ mod volumes;
 
 use std::sync::Arc;
 
+use controller_ca::identity::known_node;
 use proto::v1::dispatch_server::Dispatch;
 use proto::v1::membership_server::Membership;
 use proto::{Reply, Responses, Streaming, v1};
 use tonic::{Request, Response};
 
 use self::registry::Sessions;
-use crate::context::{Context, known_node};
-
-pub(crate) use self::catalog::CatalogApi;
+use crate::context::Context;
 
 /// Serves the Dispatch service.
 #[derive(Clone, Debug)]
@@ -64,7 +63,7 @@ impl Dispatch for DispatchApi {
         &self,
         request: Request<Streaming<v1::SessionRequest>>,
     ) -> Reply<Responses<v1::SessionResponse>> {
-        let node = known_node(&self.context, request.extensions())?;
+        let node = known_node(&self.context.store, request.extensions())?;
         let answers = session::open(&self.context, &self.sessions, node, request)?;
         Ok(Response::new(answers))
     }
@@ -73,7 +72,7 @@ impl Dispatch for DispatchApi {
 #[tonic::async_trait]
 impl Membership for DispatchApi {
     async fn join_network(&self, request: Request<v1::JoinNetworkRequest>) -> Reply<v1::JoinNetworkResponse> {
-        let node = known_node(&self.context, request.extensions())?;
+        let node = known_node(&self.context.store, request.extensions())?;
         Ok(Response::new(container::attach(&self.context, node, request.into_inner()).await?))
     }
 
@@ -81,7 +80,7 @@ impl Membership for DispatchApi {
         &self,
         request: Request<v1::LeaveNetworksRequest>,
     ) -> Reply<v1::LeaveNetworksResponse> {
-        let node = known_node(&self.context, request.extensions())?;
+        let node = known_node(&self.context.store, request.extensions())?;
         Ok(Response::new(container::detach(&self.context, node, request.into_inner()).await?))
     }
 }

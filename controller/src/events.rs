@@ -15,7 +15,9 @@ mod log;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use controller_api::finding::severity_to_wire;
 use controller_base::clock::clock;
+use controller_ca::node_client::Destination;
 use controller_consensus::backlog::Backlog;
 use controller_consensus::store::settled;
 use controller_core::history::Record;
@@ -27,8 +29,6 @@ use tokio::time::{sleep, timeout};
 
 use self::file::EventFile;
 use crate::context::Context;
-use crate::node_client::Destination;
-use crate::status::severity_to_wire;
 
 pub(crate) use self::filter::Filter;
 pub(crate) use self::log::{EventLog, Position};

@@ -4,12 +4,11 @@
 use std::time::Duration;
 
 use controller_base::clock::clock;
+use controller_ca::Ca;
 use controller_core::assign::AssignmentDiff;
 use controller_core::{NodeId, State, Task, TaskId, TaskState, Timestamp};
 use proto::v1;
 use serde::{Deserialize, Serialize};
-
-use crate::ca::Ca;
 
 const PURPOSE: &str = "image grant";
 const LIFETIME: Duration = Duration::from_secs(3600);

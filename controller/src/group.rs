@@ -21,14 +21,13 @@ mod serve;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use controller_ca::Role;
+use controller_ca::node_client::{Destination, NodeClients};
 use controller_consensus::Member;
 use controller_consensus::own::Own;
 use controller_consensus::store::{Store, settled};
 use controller_core::State;
 use tokio::task::AbortHandle;
-
-use crate::ca::Role;
-use crate::node_client::{Destination, NodeClients};
 
 pub(crate) use self::entry::EntryApi;
 pub(crate) use self::node_entry::NodeEntryApi;

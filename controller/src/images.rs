@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use container_spec::trust::Signer;
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::follow::{self, Step};
 use controller_core::registry::retention;
@@ -17,7 +18,6 @@ use tokio::time::sleep;
 use crate::api::follow as api;
 use crate::api::follow::Update;
 use crate::context::Context;
-use crate::error::ApiError;
 
 const RETENTION_INTERVAL: Duration = Duration::from_secs(5);
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);

@@ -23,21 +23,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
 use clap::{CommandFactory, FromArgMatches};
-use controller::ca::{Ca, CaError, JoinToken, fingerprint};
 use controller::config::{Cli, Command as Begin, Config, Join, Recover, Restore};
 use controller::data_dir::{DataDir, DataDirError};
-use controller::identity::join::{self, Introduction, JoinError};
 use controller::ingress::ensure_ingress;
-use controller::keys::{self, Keys};
+use controller::join::{self, Introduction, JoinError};
 use controller::member_id::{FOUNDER, MemberId};
 use controller::recovery::{self, Recovered, RecoveryError, Source};
 use controller::server::{self, DashboardListener, Services};
-use controller::tls::Limits;
-use controller::unlock::{self, UnlockError};
 use controller::{health, leader, shutdown};
 use controller_base::clock::clock;
 use controller_base::ids::SharedIds;
 use controller_base::telemetry;
+use controller_ca::keys::{self, Keys};
+use controller_ca::tls::Limits;
+use controller_ca::unlock::{self, UnlockError};
+use controller_ca::{Ca, CaError, JoinToken, fingerprint};
 use controller_consensus::own::{Exile, Own};
 use controller_consensus::store::{ProposeError, Store};
 use controller_consensus::{

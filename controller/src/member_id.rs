@@ -4,9 +4,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use controller_ca::{read_if_there, write_private};
 use serde::{Deserialize, Serialize};
-
-use crate::ca::{read_if_there, write_private};
 
 /// The first controller of every cluster; every log begins with it as its only voter.
 pub const FOUNDER: u64 = 1;

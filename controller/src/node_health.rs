@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use controller_api::{convert, finding};
 use controller_base::clock::clock;
 use controller_core::underlay::{self, NodeHealth};
 use controller_core::{NodeId, State, health};
@@ -13,7 +14,6 @@ use proto::v1::{self, node_path};
 use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
-use crate::{convert, status};
 
 /// An agent gives a new path up after about 12 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -108,7 +108,7 @@ pub(crate) async fn describe(context: &Context, id: NodeId, wait: bool) -> v1::G
     }
     v1::GetNodeHealthResponse {
         health: observation.report,
-        findings: findings.into_iter().map(|finding| status::to_wire(&state, finding)).collect(),
+        findings: findings.into_iter().map(|finding| finding::to_wire(&state, finding)).collect(),
         public_address: node
             .and_then(|node| node.description.public_address)
             .map(|address| address.to_string())

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use axum::response::{IntoResponse as _, Response};
+use controller_api::convert;
 use controller_base::clock::clock;
 use controller_consensus::SyncTimes;
 use controller_core::{State, Timestamp, certificates};
@@ -15,7 +16,6 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use crate::context::Context;
-use crate::convert;
 
 /// It never returns.
 pub(crate) async fn serve(listener: Option<TcpListener>, context: Context) {

@@ -16,16 +16,15 @@ pub(crate) mod together;
 use std::time::Duration;
 
 use container_spec::mount::backup::Keys;
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_ca::{Ca, CaError, file_value};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, Sealed, State, protection, try_apply};
 use proto::v1;
 
-use crate::ca::{Ca, CaError};
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::file_value;
 
 /// No volume's name begins with an underscore.
 pub(crate) const STATE_REPOSITORY: &str = "_cluster";

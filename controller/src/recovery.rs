@@ -11,6 +11,11 @@ use std::time::Duration;
 use std::{fs, io};
 
 use controller_base::clock::clock;
+use controller_ca::backup::{self, BackupError, Saved};
+use controller_ca::node_client::{Destination, NodeClients};
+use controller_ca::tls::{self, OwnCertificate, TlsError};
+use controller_ca::unlock::{self, UnlockError};
+use controller_ca::{Ca, CaError};
 use controller_consensus::{EngineLog, LogError, RaftError, begin, replay};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, NodeId, Refusal, Release, State, apply};
@@ -18,12 +23,7 @@ use proto::v1::GetPositionRequest;
 use proto::v1::controller_entry_client::ControllerEntryClient;
 use tokio::time::timeout;
 
-use crate::backup::{BackupError, Saved};
-use crate::ca::{Ca, CaError};
 use crate::member_id::{FOUNDER, MemberId, MemberIdError};
-use crate::node_client::{Destination, NodeClients};
-use crate::tls::{self, OwnCertificate, TlsError};
-use crate::unlock::{self, UnlockError};
 
 pub use self::source::Source;
 
@@ -159,7 +159,7 @@ pub fn restore(data_dir: &Path, file: &Path, passphrase: &str) -> Result<Recover
     let unreadable = |source| RecoveryError::File { path: file.to_owned(), source };
     let file = &if file.is_dir() { newest(file).map_err(unreadable)? } else { file.to_owned() };
     let bytes = fs::read(file).map_err(|source| RecoveryError::File { path: file.clone(), source })?;
-    let opened = crate::backup::open(&bytes, passphrase);
+    let opened = backup::open(&bytes, passphrase);
     let saved = opened.map_err(|error| RecoveryError::Backup { path: file.clone(), error })?;
     install(data_dir, saved, ProtectionChange::Restored)
 }

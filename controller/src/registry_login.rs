@@ -1,12 +1,11 @@
 //! Credentials for registries on their way through the controller: encrypted before they are proposed, decrypted
 //! only into the message for a node that has to fetch the image.
 
+use controller_api::error::ApiError;
+use controller_ca::Ca;
 use controller_core::assign::{Assignment, AssignmentDiff};
 use controller_core::{Login, Sealed, Service, ServiceId, ServiceSpec, SpecError, spec};
 use proto::v1;
-
-use crate::ca::Ca;
-use crate::error::ApiError;
 
 /// The most bytes of one credential: tokens of clouds are long, and the log has to carry them.
 const MAX_BYTES: usize = 64 << 10;

@@ -14,9 +14,14 @@ use std::time::{Duration, SystemTime};
 
 use controller_base::closing::{Closing, GRACE};
 use controller_base::ids::SharedIds;
+use controller_base::systemd;
+use controller_ca::node_client::NodeClients;
+use controller_ca::tls::{self, Limits, OwnCertificate, TlsError};
+use controller_ca::{Ca, CaError};
 use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_core::NetworkPools;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -29,20 +34,23 @@ use self::caller::CallerLayer;
 use self::dashboard::LoginApi;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
-use crate::api::{
-    ClusterVolumesApi, ControlApi, ControllersApi, KeyLockApi, RegistryApi, RootsApi, RoutesApi, SecretsApi,
-    StacksApi, SteerApi, SwarmApi, TrustApi, UsersApi,
-};
-use crate::ca::{Ca, CaError};
+use crate::api::ControlApi;
+use crate::api::cluster_volume::ClusterVolumesApi;
+use crate::api::controller::ControllersApi;
+use crate::api::file::SecretsApi;
+use crate::api::registry::RegistryApi;
+use crate::api::route::RoutesApi;
+use crate::api::stack::StacksApi;
+use crate::api::steer::SteerApi;
+use crate::api::swarm::SwarmApi;
+use crate::api::trust::TrustApi;
+use crate::api::user::UsersApi;
 use crate::context::Context;
-use crate::dispatch::{CatalogApi, DispatchApi};
+use crate::dispatch::DispatchApi;
+use crate::dispatch::catalog::CatalogApi;
 use crate::group::{self, EntryApi, NodeEntryApi, RaftApi};
-use crate::identity::IdentityApi;
 use crate::leader::LeaderHandle;
-use crate::node_client::NodeClients;
-use crate::rotation;
 use crate::steering::Steering;
-use crate::tls::{self, Limits, OwnCertificate, TlsError};
 use crate::usage::Usage;
 
 pub use self::dashboard::DashboardListener;
@@ -122,7 +130,7 @@ pub async fn serve(
         admin_dir,
         limits,
         pools,
-        own: me,
+        own,
         acme_dns_hook,
         history_dir,
         metrics,
@@ -131,25 +139,31 @@ pub async fn serve(
     let pools = Arc::new(pools);
     let at = SystemTime::now();
     ca.follow(|| store.state())?;
-    let own = OwnCertificate::issue(&ca, &store.status().id.to_string(), at)?;
+    let certificate = OwnCertificate::issue(&ca, &store.status().id.to_string(), at)?;
     if let Some(dir) = &admin_dir {
         ca.ensure_admin_bundle(dir, at)?;
     }
     // Whoever started it reads that bundle next. It does not wait for a leader: the other controllers may be about to be started.
-    crate::systemd::ready();
-    let nodes = NodeClients::new(tls::client_config(&ca, Arc::clone(&own))?, ca.cluster_id());
+    systemd::ready();
+    let nodes = NodeClients::new(tls::client_config(&ca, Arc::clone(&certificate))?, ca.cluster_id());
     let controllers = nodes.another(None);
     let nodes = nodes.another(Some(store.clone()));
-    let server_config = tls::server_config(&ca, Arc::clone(&own))?;
+    let server_config = tls::server_config(&ca, Arc::clone(&certificate))?;
     let incoming = tls::incoming(listener, server_config, ca.clone(), limits);
     let (close, closing) = watch::channel(false);
-    let roots = rotation::run(store.clone(), ca.clone(), Arc::clone(&own), admin_dir.clone());
-    let renewal = tls::keep_fresh(own, ca.clone(), admin_dir);
     let challenges = crate::certificates::Acknowledgements::default();
     let certificates = crate::certificates::run(store.clone(), ca.clone(), challenges.clone(), acme_dns_hook);
-    let forget = forget_removed_nodes(store.clone(), nodes.clone());
-    let links = group::keep_links(store.clone(), me.clone(), controllers.clone());
+    let links = group::keep_links(store.clone(), own.clone(), controllers.clone());
     let closing = Closing(closing);
+    let mut features = Vec::new();
+    let observations = crate::node_health::Observations::default();
+    let authority = controller_ca::Context {
+        store: store.clone(),
+        ca: ca.clone(),
+        ids: ids.clone(),
+        nodes: nodes.clone(),
+    };
+    features.push(controller_ca::feature(&authority, certificate, admin_dir));
     let context = Context {
         store,
         leader,
@@ -157,9 +171,9 @@ pub async fn serve(
         ids,
         nodes,
         controllers,
-        own: me,
+        own,
         pools,
-        observations: Default::default(),
+        observations,
         challenges,
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
@@ -181,7 +195,9 @@ pub async fn serve(
     let usage = crate::usage::run(context.clone());
     let metrics = crate::prometheus::serve(metrics, context.clone());
     let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
-    let routes = logins.add_to(routes(context.clone()));
+    let services = features.iter().flat_map(|feature| feature.services.clone());
+    let routes = proto::routes(logins.add_to(routes(context.clone())), services);
+    let mut loops: FuturesUnordered<_> = features.into_iter().flat_map(|feature| feature.loops).collect();
     let dashboard = Box::pin(dashboard::run(dashboard, logins, routes.clone()));
     let server = Server::builder()
         .layer(CallerLayer)
@@ -197,10 +213,8 @@ pub async fn serve(
     tokio::select! {
         result = &mut server => return Ok(result?),
         () = shutdown => {}
-        () = renewal => {}
-        () = roots => {}
+        _ = loops.next() => {}
         () = certificates => {}
-        () = forget => {}
         () = links => {}
         () = deploys => {}
         () = members => {}
@@ -231,7 +245,7 @@ fn routes(context: Context) -> Routes {
     );
     let routes = crate::api::observe::add_to(routes, &context);
     proto::routes(
-        crate::api::FloatingApi::add_to(routes, context.clone()),
+        crate::api::floating::FloatingApi::add_to(routes, context.clone()),
         [
             v1::control_server::service(ControlApi::new(context.clone())),
             v1::steer_server::service(SteerApi::new(context.clone())),
@@ -239,7 +253,7 @@ fn routes(context: Context) -> Routes {
             v1::dispatch_server::service(agents.clone()).max_decoding_message_size(REPORT_MAX),
             v1::load_server::service(agents.clone()),
             v1::volume_reports_server::service(agents.clone()),
-            v1::backups_server::service(crate::api::BackupsApi(context.clone())),
+            v1::backups_server::service(crate::api::backup::BackupsApi(context.clone())),
             v1::cluster_volumes_server::service(ClusterVolumesApi(context.clone())),
             v1::catalog_server::service(CatalogApi(context.clone())).max_decoding_message_size(REPORT_MAX),
             v1::cluster_registry_server::service(RegistryApi(context.clone())),
@@ -248,14 +262,11 @@ fn routes(context: Context) -> Routes {
             v1::controllers_server::service(ControllersApi::new(context.clone())),
             v1::controller_entry_server::service(EntryApi::new(context.clone())),
             v1::raft_server::service(RaftApi::new(context.clone())).max_decoding_message_size(RAFT_MAX),
-            v1::key_lock_server::service(KeyLockApi::new(context.clone())),
-            v1::roots_server::service(RootsApi::new(context.clone())),
             v1::routes_server::service(RoutesApi::new(context.clone())),
             v1::swarm_server::service(SwarmApi(context.clone())),
             v1::node_entry_server::service(NodeEntryApi(context.clone())),
             v1::users_server::service(UsersApi::new(context.clone())),
             v1::secrets_server::service(SecretsApi::new(context.clone())),
-            v1::identity_server::service(IdentityApi::new(context)),
         ],
     )
 }
@@ -271,15 +282,5 @@ pub async fn hand_over(store: &Store) {
     match timeout(HAND_OVER, taken).await {
         Ok(_) => tracing::info!("controller {successor} is now the leader"),
         Err(_) => tracing::warn!("the leadership transfer timed out"),
-    }
-}
-
-/// Closes connections to nodes that have left the cluster.
-async fn forget_removed_nodes(store: Store, nodes: NodeClients) {
-    let mut every = tokio::time::interval(Duration::from_secs(60));
-    loop {
-        every.tick().await;
-        let state = store.state();
-        nodes.retain(|id| id.parse().is_ok_and(|id| state.node(&id).is_some()));
     }
 }

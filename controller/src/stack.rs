@@ -3,21 +3,21 @@
 
 use std::time::{Duration, Instant};
 
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_base::pace;
-use controller_consensus::store::{ProposeError, settled};
+use controller_consensus::store::settled;
 use controller_core::command::VolumeChange;
 use controller_core::rollout::step::{self, Deployer};
 use controller_core::volume::survey::Survey;
 use controller_core::{
-    Clock, Command, Login, Refusal, ServiceId, StackContent, StackService, StackStep, State, Timestamp,
+    Clock, Command, Login, ServiceId, StackContent, StackService, StackStep, State, Timestamp,
 };
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::context::Context;
-use crate::error::ApiError;
 use crate::registry_login;
 
 /// How often to look when nothing changes: services also converge and time out by the clock.
@@ -110,11 +110,5 @@ impl Deployer for &Context {
         let login = wanted.login.as_ref();
         let auth = login.and_then(|(owner, sealed)| registry_login::open(&self.ca, owner, image, sealed));
         auth.map(|auth| registry_login::seal(&self.ca, id, &wanted.spec, &auth)).transpose()
-    }
-}
-
-impl From<Refusal> for ApiError {
-    fn from(refusal: Refusal) -> Self {
-        ProposeError::Refused(refusal).into()
     }
 }

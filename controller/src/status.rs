@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use controller_api::finding::to_wire;
 use controller_base::clock::clock;
 use controller_core::State;
 use controller_core::health::{self, Observed, Traffic};
-use controller_core::object::alert::{Finding, Severity};
 use proto::v1;
 
 use crate::context::Context;
@@ -46,31 +46,5 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
         follow_problems: context.follow_problems.lock().clone(),
         receiver_errors,
         nodes: context.observations.all(),
-    }
-}
-
-pub(crate) fn to_wire(state: &State, finding: Finding) -> v1::Finding {
-    let alerting = state.alerting();
-    let of_alert = || {
-        let mut fired = alerting.firing().map(|alert| &alert.finding);
-        fired.find(|fired| fired.object == finding.object && fired.key() == finding.key())?.since
-    };
-    v1::Finding {
-        is_silenced: alerting.is_silenced(&finding, clock()),
-        since_ms: finding.since.or_else(of_alert).unwrap_or_default().0,
-        severity: severity_to_wire(finding.severity).into(),
-        check: finding.check,
-        object_type: finding.object_type,
-        object: finding.object,
-        summary: finding.summary,
-        command: finding.command,
-    }
-}
-
-pub(crate) fn severity_to_wire(severity: Severity) -> v1::Severity {
-    match severity {
-        Severity::Info => v1::Severity::Info,
-        Severity::Warning => v1::Severity::Warning,
-        Severity::Critical => v1::Severity::Critical,
     }
 }

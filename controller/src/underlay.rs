@@ -4,13 +4,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use controller_ca::node_client::Destination;
 use controller_core::underlay::{self, Encryption, Settings};
 use futures::{StreamExt as _, stream};
-use proto::v1::{AnnounceControllersRequest, node_link_client::NodeLinkClient};
+use proto::v1::AnnounceControllersRequest;
+use proto::v1::node_link_client::NodeLinkClient;
 use tokio::time::{sleep, timeout};
 
 use crate::context::Context;
-use crate::node_client::Destination;
 
 const SWITCH_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(3);

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::{NodeId, ServiceId, State, TaskState};
 use futures::{Stream, StreamExt as _};
@@ -36,7 +37,6 @@ use self::live::Live;
 use self::query::{Query, TIERS};
 use self::sums::Sample;
 use crate::context::Context;
-use crate::error::ApiError;
 
 const INTERVAL_MS: u64 = 10_000;
 /// Between two samples of an agent, and two rounds of the leader.

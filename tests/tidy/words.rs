@@ -145,7 +145,7 @@ const RULES: &[Rule] = &[
             "controller/src/ca",
             "controller/src/convert",
             "controller/src/dispatch",
-            "controller/src/error.rs",
+            "controller/api/src/error.rs",
             "controller/src/group",
             "controller/src/identity",
             "controller/src/node_client",

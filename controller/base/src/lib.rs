@@ -9,4 +9,5 @@ pub mod closing;
 pub mod ids;
 pub mod pace;
 pub mod suggest;
+pub mod systemd;
 pub mod telemetry;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use controller_base::cause::root_cause;
+use controller_ca::{Ca, CaError};
 use controller_core::object::alert::{Receiver, ReceiverKind};
 use controller_core::{Sealed, SpecError, Timestamp};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -11,7 +12,6 @@ use reqwest::{Client, Url};
 use serde::{Deserialize, Serialize};
 
 use super::message::{self, Message};
-use crate::ca::{Ca, CaError};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// URL, headers and template together.

@@ -5,6 +5,7 @@ pub(super) mod plan;
 mod policy;
 mod restore;
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_core::{State, protection};
 use proto::v1::backups_server::Backups;
@@ -12,7 +13,6 @@ use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::context::Context;
-use crate::error::ApiError;
 use crate::protection::{cluster, node, refused, restore as restoring, together};
 
 /// Serves the Backups service.

@@ -1,5 +1,6 @@
 //! The cluster as a whole: which one it is, who leads it, and how large it is.
 
+use controller_api::convert::underlay;
 use controller_core::Cluster;
 use controller_core::control::LEASE;
 use controller_core::object::ABSENCE;
@@ -26,6 +27,6 @@ pub(super) fn get(context: &Context) -> v1::GetClusterResponse {
         lost_after_seconds: u32::try_from(lease.as_secs()).unwrap_or(u32::MAX),
         certificate_expiry_hours: u32::try_from(absence.as_secs() / 3600).unwrap_or(u32::MAX),
         strict_defaults: state.cluster().is_some_and(|cluster| cluster.strict_defaults),
-        underlay: Some(crate::convert::underlay::to_wire(&Underlay::of(&state))),
+        underlay: Some(underlay::to_wire(&Underlay::of(&state))),
     }
 }

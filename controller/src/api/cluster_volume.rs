@@ -9,6 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use container_spec::mount::cluster::{MAX_SIZE, Options};
+use controller_api::convert;
+use controller_api::convert::cluster_volume::milliseconds;
+use controller_api::error::ApiError;
+use controller_api::find::node as find_node;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_core::cluster_volume::group::{Group, Groups};
@@ -20,11 +24,7 @@ use proto::v1::cluster_volumes_server::ClusterVolumes;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use super::node::find as find_node;
 use crate::context::Context;
-use crate::convert;
-use crate::convert::cluster_volume::milliseconds;
-use crate::error::ApiError;
 
 /// Serves the ClusterVolumes service.
 #[derive(Clone, Debug)]

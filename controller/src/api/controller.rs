@@ -1,6 +1,8 @@
 //! The Controllers service: who the controllers are, who of them votes, and a backup of what they know.
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
+use controller_ca::backup::{self, Saved};
 use controller_consensus::Member;
 use controller_core::{Command, Controller, Standing, State};
 use proto::v1::controllers_server::Controllers;
@@ -9,9 +11,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::backup::{self, Saved};
 use crate::context::Context;
-use crate::error::ApiError;
 use crate::group::is_safe_without;
 
 /// Bytes of a backup in one piece.

@@ -6,16 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use container_spec::mount::{Kind, Mount};
+use controller_api::error::ApiError;
+use controller_ca::node_client::Destination;
 use controller_core::volume::survey::{self, Answers, Found, Survey};
-use controller_core::{Node, Order, ServiceSpec, State, cluster_volume, steering, volume};
-use controller_core::{colocation, generation};
-use proto::v1::{self, volumes_client::VolumesClient};
+use controller_core::volume::{self};
+use controller_core::{Node, Order, ServiceSpec, State, cluster_volume, colocation, generation, steering};
+use proto::v1;
+use proto::v1::volumes_client::VolumesClient;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 
 /// How long a node may take to answer; the person waits.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,12 +1,12 @@
 //! Streams the cluster's events. A reader that falls behind by more than the journal holds loses the oldest.
 
+use controller_api::error::ApiError;
 use controller_consensus::store::{Store, settled};
 use proto::{Responses, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::context::Context;
-use crate::error::ApiError;
 
 pub(super) fn open(context: &Context, request: v1::WatchEventsRequest) -> Responses<v1::WatchEventsResponse> {
     let (sender, answers) = mpsc::channel(1);

@@ -4,18 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use controller_api::error::ApiError;
+use controller_api::{access, convert};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_ca::file_value::{self, version};
 use controller_consensus::store::ProposeError;
-use controller_core::{Command, File, FileKind, FileVersion, Refusal, Sealed, SpecError, State, UpdateState};
+use controller_core::{Command, File, FileKind, FileVersion, Refusal, SpecError, State, UpdateState};
 use proto::v1::secrets_server::Secrets;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use super::access;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::{convert, file_value};
 
 /// How often a change that names no version is made anew because somebody else was faster.
 const ATTEMPTS: usize = 5;
@@ -79,7 +79,7 @@ async fn create(
     let kind = convert::file_kind("kind", request.kind)?;
     let missing = || SpecError { field: "value".to_owned(), rule: "must be given".to_owned() };
     let value = request.value.ok_or_else(missing)?;
-    let first = version(context, kind, &id, 1, &value.data, request.is_template)?;
+    let first = version(&context.ca, kind, &id, 1, &value.data, request.is_template)?;
     let file = File {
         id,
         version: 0,
@@ -94,23 +94,6 @@ async fn create(
     let state = context.store.state();
     let file = find(&state, kind, id.as_str())?;
     Ok(v1::CreateFileResponse { file: Some(convert::file(&state, file)) })
-}
-
-/// Checks and encrypts one value.
-pub(super) fn version(
-    context: &Context,
-    kind: FileKind,
-    id: &controller_core::FileId,
-    number: u64,
-    value: &[u8],
-    is_template: bool,
-) -> Result<FileVersion, ApiError> {
-    let size = file_value::size(kind, value)?;
-    if is_template {
-        file_value::check_template(value)?;
-    }
-    let value: Sealed = file_value::seal(&context.ca, id, number, value)?;
-    Ok(FileVersion { value, size, created_at: clock(), is_template })
 }
 
 /// A version that is an archive of a stack, whose archives have a limit together.
@@ -147,7 +130,7 @@ async fn update(
         let value = request.value.as_ref().filter(is_new);
         let number = file.newest() + 1;
         let value =
-            value.map(|value| version(context, kind, &file.id, number, &value.data, file.is_template()));
+            value.map(|value| version(&context.ca, kind, &file.id, number, &value.data, file.is_template()));
         let value = value.transpose()?;
         let read = if request.version == 0 { file.version } else { request.version };
         let command = Command::UpdateFile { id: file.id, version: read, labels, value, at: clock() };

@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
+use controller_ca::identity::known_node;
 use controller_consensus::store::ProposeError;
 use controller_core::{Command, NodeId, Refusal, SpecError};
 use parking_lot::Mutex;
@@ -17,8 +19,7 @@ use proto::{Reply, v1};
 use tonic::service::Routes;
 use tonic::{Request, Response};
 
-use crate::context::{Context, known_node};
-use crate::error::ApiError;
+use crate::context::Context;
 
 /// An older report is not shown to users.
 const MAX_SHOWN_AGE: Duration = Duration::from_secs(3);
@@ -99,7 +100,7 @@ impl Failover for FloatingApi {
         &self,
         request: Request<v1::FailoverReport>,
     ) -> Reply<v1::ExchangeReportsResponse> {
-        let caller = known_node(&self.context, request.extensions())?;
+        let caller = known_node(&self.context.store, request.extensions())?;
         let state = self.context.store.state();
         let mut reports = self.reports.lock();
         reports.retain(|_, (at, _)| at.elapsed() < MAX_AGE);

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use container_spec::image::with_digest;
+use controller_api::error::ApiError;
+use controller_ca::node_client::Destination;
 use controller_core::peers::CLUSTER;
 use controller_core::spec::{is_digest, registry};
 use controller_core::{
@@ -17,8 +19,6 @@ use tokio::time::timeout;
 
 use super::trust;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 use crate::{grant, registry_login};
 
 /// For all of it: the person waits.

@@ -12,6 +12,7 @@ mod stack_revision;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
@@ -25,7 +26,6 @@ use tracing::Instrument as _;
 use self::feed::Feed;
 use self::query::Query;
 use crate::context::Context;
-use crate::error::ApiError;
 
 /// Lines on their way to the caller; beyond them nodes are read no further.
 const BUFFERED_LINES: usize = 256;

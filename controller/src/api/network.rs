@@ -1,6 +1,8 @@
 //! Networks of the cluster. A range that is not named is chosen here, from the pool that this controller was given, and
 //! becomes part of what is proposed.
 
+use controller_api::error::ApiError;
+use controller_api::{convert, find};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_consensus::store::ProposeError;
@@ -8,8 +10,6 @@ use controller_core::{Command, Network, State};
 use proto::v1;
 
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 /// How often a range is chosen anew because somebody else got it first.
 const ATTEMPTS: usize = 5;
@@ -37,7 +37,7 @@ pub(super) async fn create(
             outcome => {
                 outcome?;
                 let state = context.store.state();
-                let network = find(&state, id.as_str())?;
+                let network = find::network(&state, id.as_str())?;
                 return Ok(v1::CreateNetworkResponse { network: Some(convert::network(&state, network)) });
             }
         }
@@ -58,7 +58,7 @@ pub(super) fn get(
     request: &v1::GetNetworkRequest,
 ) -> Result<v1::GetNetworkResponse, ApiError> {
     let state = context.store.state();
-    let network = find(&state, &request.network)?;
+    let network = find::network(&state, &request.network)?;
     Ok(v1::GetNetworkResponse { network: Some(convert::network(&state, network)) })
 }
 
@@ -68,23 +68,12 @@ pub(super) async fn remove(
     request: &v1::RemoveNetworkRequest,
 ) -> Result<v1::RemoveNetworkResponse, ApiError> {
     let state = context.store.state();
-    let Network { id, spec, .. } = find(&state, &request.network)?;
+    let Network { id, spec, .. } = find::network(&state, &request.network)?;
     let id = *id;
     let command =
         if spec.is_ingress() { Command::RemoveIngress { id } } else { Command::RemoveNetwork { id } };
     context.store.propose_as(caller, command).await?;
     Ok(v1::RemoveNetworkResponse {})
-}
-
-/// A network by name, id or the unique beginning of one.
-pub(crate) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Network, ApiError> {
-    let begins = |network: &&Network| !name.is_empty() && network.id.as_str().starts_with(name);
-    let by_id = || {
-        let mut found = state.networks().map(AsRef::as_ref).filter(begins);
-        found.next().filter(|_| found.next().is_none())
-    };
-    let network = state.network_by_name(name).map(AsRef::as_ref).or_else(by_id);
-    network.ok_or_else(|| ApiError::unknown(state, "network", name))
 }
 
 /// Whether a network has, of each key that is asked for, one of the values.

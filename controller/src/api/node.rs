@@ -1,12 +1,11 @@
 //! Nodes, as agents described them and as far as the cluster hears of them: read only.
 
+use controller_api::convert;
 use controller_core::spec::Constraint;
 use controller_core::{Node, State};
 use proto::v1;
 
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 pub(super) fn list(context: &Context, constraints: &[String]) -> v1::ListNodesResponse {
     let state = context.store.state();
@@ -33,14 +32,4 @@ fn manager(context: &Context, state: &State, node: &Node) -> Option<v1::ManagerS
         is_leader,
         is_reachable: (is_leader || status.leading).then_some(is_leader || is_active),
     })
-}
-
-/// A node by name, id or id prefix.
-pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Node, ApiError> {
-    let by_id = || {
-        let by_prefix = || super::by_id_prefix(state.nodes(), name, |node| node.id.as_str());
-        name.parse().ok().and_then(|id| state.node(&id)).or_else(by_prefix)
-    };
-    let node = state.node_by_name(name).or_else(by_id);
-    node.map(AsRef::as_ref).ok_or_else(|| ApiError::unknown(state, "node", name))
 }

@@ -6,6 +6,7 @@ mod event;
 
 use std::collections::BTreeSet;
 
+use controller_api::find;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_consensus::store::settled;
@@ -70,7 +71,7 @@ impl ClusterStatus for ObserveApi {
         request: Request<v1::GetNodeHealthRequest>,
     ) -> Reply<v1::GetNodeHealthResponse> {
         let v1::GetNodeHealthRequest { node, wait } = request.into_inner();
-        let id = super::node::find(&self.0.store.state(), &node)?.id;
+        let id = find::node(&self.0.store.state(), &node)?.id;
         Ok(Response::new(crate::node_health::describe(&self.0, id, wait).await))
     }
 

@@ -7,20 +7,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use container_spec::task::SLOT_LABEL;
+use controller_api::error::ApiError;
+use controller_api::{access, convert, find};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
+use controller_ca::node_client::Destination;
 use controller_core::one_off::{self, Overrides, Place};
 use controller_core::{Command, ImageSource, Login, Service, ServiceId, ServiceSpec, State};
 use proto::v1;
 use proto::v1::volumes_client::VolumesClient;
 use tokio::time::timeout;
 
-use super::{access, data, service};
+use super::data;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
-use crate::{convert, registry_login};
+use crate::registry_login;
 
 /// How long a node may take to describe a volume.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +39,7 @@ pub(super) async fn create(
     request: &v1::ServiceSpec,
 ) -> Result<ServiceId, ApiError> {
     let state = context.store.state();
-    let origin = service::find(&state, origin)?;
+    let origin = find::service(&state, origin)?;
     let id = context.ids.service();
     check_user(&state, caller, origin, &id)?;
     let overrides = overrides(origin, request)?;

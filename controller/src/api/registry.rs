@@ -4,18 +4,17 @@ mod list;
 
 use container_spec::image::{namespace, registry, split};
 use container_spec::route::Tls;
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_ca::hash_secret;
 use controller_core::registry::{Change, Edit, GENERATION, Settings, Token};
 use controller_core::{ADMIN, Command, ServiceSpec, State, Timestamp, UserRole, routes};
 use proto::v1::cluster_registry_server::ClusterRegistry;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::ca::hash_secret;
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 /// Lets secret scanners recognise a token.
 const TOKEN_PREFIX: &str = "rsreg_";
@@ -129,7 +128,7 @@ impl ClusterRegistry for RegistryApi {
                 .iter()
                 .map(|scope| namespace(scope, &state.registry().settings.host).to_owned())
                 .collect(),
-            access: convert::registry_access(asked.access()),
+            access: controller_api::convert::registry::registry_access(asked.access()),
             expires: (asked.expires_at_ms != 0).then_some(Timestamp(asked.expires_at_ms)),
             name: asked.name,
         };
@@ -144,8 +143,9 @@ impl ClusterRegistry for RegistryApi {
     ) -> Reply<v1::ListRegistryTokensResponse> {
         let caller = Caller::of(request.extensions())?;
         let state = self.0.store.state();
-        let mut tokens: Vec<_> =
-            tokens_of(&state, &caller).filter_map(|token| convert::registry_token(&state, token)).collect();
+        let mut tokens: Vec<_> = tokens_of(&state, &caller)
+            .filter_map(|token| controller_api::convert::registry::registry_token(&state, token))
+            .collect();
         tokens.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListRegistryTokensResponse { tokens }))
     }

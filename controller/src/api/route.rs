@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::route::Tls;
+use controller_api::error::ApiError;
+use controller_api::find;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_ca::Ca;
 use controller_consensus::store::ProposeError;
 use controller_core::certificates::{self, Host, ORDERS_GENERATION, account};
 use controller_core::object::routing::{
@@ -16,10 +19,8 @@ use proto::v1::routes_server::Routes;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use crate::ca::Ca;
 use crate::certificates::{account_url, check_authorities, seal_binding};
 use crate::context::Context;
-use crate::error::ApiError;
 
 /// Serves the Routes service.
 #[derive(Clone, Debug)]
@@ -39,7 +40,7 @@ impl Routes for RoutesApi {
     async fn list_routes(&self, request: Request<v1::ListRoutesRequest>) -> Reply<v1::ListRoutesResponse> {
         let state = self.context.store.state();
         let name = request.into_inner().service;
-        let only = (!name.is_empty()).then(|| super::service::find(&state, &name)).transpose()?;
+        let only = (!name.is_empty()).then(|| find::service(&state, &name)).transpose()?;
         let hosts = by_name(&state);
         let mut listed = Vec::new();
         for shares in routes::addresses(&state) {

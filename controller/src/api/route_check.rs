@@ -3,15 +3,14 @@
 //! These checks need the values of secrets, or are limits that older log entries may exceed, so `apply` cannot make them.
 
 use container_spec::route::{MAX_CLUSTER_BYTES, MAX_FILE_BYTES, Route, Tls, check_users, traefik};
+use controller_api::error::ApiError;
+use controller_ca::{Ca, file_value};
 use controller_core::routes::{self, Share};
 use controller_core::{FileKind, ServiceSpec, State};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use crate::ca::Ca;
 use crate::certificates::check_pair;
-use crate::error::ApiError;
-use crate::file_value;
 
 /// The most routes of a cluster. Every router gets all of them in one message.
 const MAX_CLUSTER_ROUTES: usize = 5_000;

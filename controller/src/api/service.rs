@@ -1,5 +1,7 @@
 //! Services: what a person writes is checked, proposed, and read back once it is committed.
 
+use controller_api::error::ApiError;
+use controller_api::{access, convert, find, redact};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
@@ -7,10 +9,8 @@ use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worke
 use proto::v1;
 
 use super::image::{self, Lookup};
-use super::{access, data, one_off, redact, route_check};
+use super::{data, one_off, route_check};
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 pub(super) async fn create(
     context: &Context,
@@ -49,7 +49,7 @@ pub(super) async fn update(
     request: v1::UpdateServiceRequest,
 ) -> Result<v1::UpdateServiceResponse, ApiError> {
     let state = context.store.state();
-    let before = find(&state, &request.service)?.clone();
+    let before = find::service(&state, &request.service)?.clone();
     let id = before.id;
     // An image that is looked up again may be another one under the same name.
     let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
@@ -129,7 +129,7 @@ pub(super) async fn remove(
     request: &v1::RemoveServiceRequest,
 ) -> Result<v1::RemoveServiceResponse, ApiError> {
     let state = context.store.state();
-    let id = find(&state, &request.service)?.id;
+    let id = find::service(&state, &request.service)?.id;
     if request.unless_it_ran && has_worked(&state, &id, clock()) {
         return Err(ApiError::HasRun);
     }
@@ -143,7 +143,7 @@ pub(super) fn get(
     request: &v1::GetServiceRequest,
 ) -> Result<v1::GetServiceResponse, ApiError> {
     let state = context.store.state();
-    let service = find(&state, &request.service)?;
+    let service = find::service(&state, &request.service)?;
     Ok(v1::GetServiceResponse { service: Some(shown(&state, caller, service)) })
 }
 
@@ -162,14 +162,6 @@ pub(super) fn shown(state: &State, caller: &Caller, service: &Service) -> v1::Se
         redact::service(&mut shown);
     }
     shown
-}
-
-/// A service by name, id or id prefix.
-pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Service, ApiError> {
-    let by_id = || name.parse().ok().and_then(|id| state.service(&id));
-    let by_prefix = || super::by_id_prefix(state.services(), name, |service| service.id.as_str());
-    let service = state.service_by_name(name).or_else(by_id).or_else(by_prefix);
-    service.map(AsRef::as_ref).ok_or_else(|| ApiError::unknown(state, "service", name))
 }
 
 /// What was just written; it is gone when somebody removed it in this very moment.

@@ -9,6 +9,8 @@ mod plan;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use controller_api::error::ApiError;
+use controller_api::{convert, redact};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::pace;
@@ -21,8 +23,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 pub(super) use self::plan::plan_updates;
 
@@ -144,7 +144,7 @@ impl Stacks for StacksApi {
 fn shown(state: &State, caller: &Caller, stack: &Stack) -> v1::Stack {
     let mut shown = convert::stack(state, stack, clock());
     if !caller.sees_env(state) {
-        super::redact::stack(&mut shown);
+        redact::stack(&mut shown);
     }
     shown
 }

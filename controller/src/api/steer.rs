@@ -1,6 +1,9 @@
 //! The Steer service: what people ask of services and nodes beyond making and changing them. Each call is one command,
 //! or a question that the core answers from the State.
 
+use controller_api::error::ApiError;
+use controller_api::find::{node as find_node, service as find_service};
+use controller_api::{access, convert, redact};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
@@ -12,12 +15,7 @@ use proto::v1::steer_server::Steer;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use super::node::find as find_node;
-use super::service::find as find_service;
-use super::{access, redact};
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 /// Serves the Steer service.
 #[derive(Clone, Debug)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_consensus::store::ProposeError;
@@ -14,7 +15,6 @@ use tonic::{Request, Response, Status};
 
 use super::controller::spare;
 use crate::context::Context;
-use crate::error::ApiError;
 
 /// For a promoted node's agent to start its controller.
 const START_TIMEOUT: Duration = Duration::from_secs(15);

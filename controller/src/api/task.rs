@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use controller_api::convert;
+use controller_api::error::ApiError;
+use controller_api::find::{self, service_id};
 use controller_base::clock::clock;
-use controller_core::{ServiceId, State, Task};
+use controller_core::Task;
 use proto::v1;
 
-use super::{node, service};
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 pub(super) fn list(
     context: &Context,
@@ -27,7 +27,7 @@ pub(super) fn list(
     };
     let on_node = match request.node.as_str() {
         "" => None,
-        name => Some(node::find(&state, name)?.id),
+        name => Some(find::node(&state, name)?.id),
     };
     let here = |task: &&Arc<Task>| on_node.is_none_or(|node| task.node == Some(node));
     let render = |task: &Arc<Task>| convert::task(&state, task);
@@ -41,15 +41,4 @@ pub(super) fn list(
 
 fn answer(tasks: Vec<v1::Task>) -> v1::ListTasksResponse {
     v1::ListTasksResponse { tasks, now_ms: clock().0 }
-}
-
-/// The id of a service; of a removed one too, as long as it has tasks.
-pub(super) fn service_id(state: &State, name: &str) -> Result<ServiceId, ApiError> {
-    match service::find(state, name) {
-        Ok(service) => Ok(service.id),
-        Err(error) => {
-            let removed = name.parse().ok().filter(|id| state.tasks_of_service(id).next().is_some());
-            removed.ok_or(error)
-        }
-    }
 }

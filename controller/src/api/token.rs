@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_core::{Command, Role, SpecError};
 use proto::v1;
 
 use crate::context::Context;
-use crate::error::ApiError;
 
 const DEFAULT_LIFE: Duration = Duration::from_secs(60 * 60);
 /// A token that leaks should have expired long ago.

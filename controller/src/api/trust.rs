@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use container_spec::image::{pinned, split, with_digest};
 use container_spec::trust::{self, Requirement, Rule, Signer};
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_ca::node_client::Destination;
 use controller_core::trust::Change;
 use controller_core::{Command, Refusal, Service, ServiceSpec};
 use futures::StreamExt as _;
@@ -22,8 +24,6 @@ use tonic::{Request, Response, Status};
 
 use super::image;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 use crate::{grant, registry_login};
 
 /// For one node to fetch the signatures of an image.

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use controller_api::error::ApiError;
+use controller_api::find;
+use controller_ca::node_client::Destination;
 use controller_core::{Controller, SpecError};
 use futures::StreamExt as _;
 use proto::v1::usage_client::UsageClient;
@@ -15,8 +18,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_FEED_MESSAGE_BYTES: usize = 32 << 20;
@@ -44,7 +45,7 @@ impl Usage for UsageApi {
     async fn list_usage(&self, request: Request<v1::ListUsageRequest>) -> Reply<v1::ListUsageResponse> {
         let v1::ListUsageRequest { kind, service } = request.into_inner();
         let state = self.0.store.state();
-        let service = (!service.is_empty()).then(|| super::task::service_id(&state, &service)).transpose()?;
+        let service = (!service.is_empty()).then(|| find::service_id(&state, &service)).transpose()?;
         Ok(Response::new(v1::ListUsageResponse {
             usages: self.0.usage.list(&state, known_kind(kind)?, service),
         }))

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
+use controller_api::error::ApiError;
+use controller_api::{convert, host_access};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_ca::{PeerName, Role, VerifiedRequest};
 use controller_core::{ADMIN, Command, SpecError, State, User, UserId, UserRole};
 use proto::v1::users_server::Users;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use crate::ca::{PeerName, Role, VerifiedRequest};
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::{convert, host_access};
 
 /// Life of a certificate when nobody says, and the longest, in days.
 const DAYS: u32 = 90;

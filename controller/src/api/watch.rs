@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use controller_api::error::ApiError;
+use controller_api::{convert, find};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_core::{Convergence, ServiceId, State, Timestamp, convergence};
@@ -12,10 +14,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::Instrument as _;
 
-use super::{service, task};
+use super::service;
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 /// The shortest time between two snapshots.
 const MERGE: Duration = Duration::from_millis(50);
@@ -27,7 +27,7 @@ pub(super) fn open(
     caller: &Caller,
     request: &v1::WatchServiceRequest,
 ) -> Result<Responses<v1::WatchServiceResponse>, ApiError> {
-    let id = task::service_id(&context.store.state(), &request.service)?;
+    let id = find::service_id(&context.store.state(), &request.service)?;
     let (sender, answers) = mpsc::channel(1);
     let context = context.clone();
     let caller = caller.clone();

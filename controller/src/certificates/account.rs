@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use controller_ca::{Ca, CaError};
 use controller_core::Sealed;
 use controller_core::certificates::account::Registration;
 use controller_core::object::routing::{AcmeAccount, ExternalAccount};
@@ -11,7 +12,6 @@ use serde_json::Value;
 use super::error::one_line;
 use super::http::Https;
 use super::{Error, Vault};
-use crate::ca::{Ca, CaError};
 
 /// What the account's credentials are encrypted for.
 const CREDENTIALS: &str = "ACME account";

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use controller_ca::CaError;
 use controller_consensus::store::ProposeError;
 use controller_core::certificates::attempt::Fault;
 use controller_core::certificates::limits::Wait;
 use controller_core::{Sealed, Timestamp};
 
 use super::http::{BAD_NONCE, RequestError};
-use crate::ca::CaError;
 
 /// The most characters of an error that are kept.
 const MAX_ERROR: usize = 600;

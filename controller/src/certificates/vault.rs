@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller_base::clock::clock;
+use controller_ca::{Ca, file_value};
 use controller_consensus::store::Store;
 use controller_core::certificates::Host;
 use controller_core::object::routing::{Failure, Issued, Issuer, KeyPair, Routing, RoutingChange};
@@ -11,8 +12,6 @@ use controller_core::{Command, FileKind, Sealed, State, Timestamp};
 use tokio::sync::Mutex;
 
 use super::{Error, pem};
-use crate::ca::Ca;
-use crate::file_value;
 
 /// What the key of the internal CA is encrypted for; no host has this name.
 const AUTHORITY: &str = "the internal CA";

@@ -5,17 +5,18 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use container_spec::image::{is_digest, pinned};
+use controller_api::convert::{self, registry};
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::hash_secret;
+use controller_ca::identity::known_node;
 use controller_core::registry::{Access, Change, Edit, Manifest, Repository, Token, copies};
 use controller_core::{Command, Node, NodeId, State, peers};
 use proto::v1::catalog_server::Catalog;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::ca::hash_secret;
-use crate::context::{Context, known_node};
-use crate::convert;
-use crate::error::ApiError;
+use crate::context::Context;
 use crate::grant::Grant;
 
 /// Nodes beyond the needed copies that an upload may go to when others fail.
@@ -84,12 +85,12 @@ impl CatalogApi {
 #[tonic::async_trait]
 impl Catalog for CatalogApi {
     async fn lookup(&self, request: Request<v1::LookupRequest>) -> Reply<v1::LookupResponse> {
-        known_node(&self.0, request.extensions())?;
+        known_node(&self.0.store, request.extensions())?;
         let request = request.into_inner();
         let state = self.0.store.state();
         let name = &request.repository;
         let token =
-            self.authorise(&state, &request.password, name, convert::registry_access(request.access()))?;
+            self.authorise(&state, &request.password, name, registry::registry_access(request.access()))?;
         let allows = |name: &str, access| token.is_some_and(|token| token.allows(name, access));
         let registry = state.registry();
         let mut response =
@@ -118,7 +119,7 @@ impl Catalog for CatalogApi {
         &self,
         request: Request<v1::CommitManifestRequest>,
     ) -> Reply<v1::CommitManifestResponse> {
-        known_node(&self.0, request.extensions())?;
+        known_node(&self.0.store, request.extensions())?;
         let request = request.into_inner();
         let stored = request.manifest.unwrap_or_default();
         let manifest = Manifest {
@@ -143,7 +144,7 @@ impl Catalog for CatalogApi {
         &self,
         request: Request<v1::DeleteManifestRequest>,
     ) -> Reply<v1::DeleteManifestResponse> {
-        known_node(&self.0, request.extensions())?;
+        known_node(&self.0.store, request.extensions())?;
         let v1::DeleteManifestRequest { password, repository, reference } = request.into_inner();
         let edit = if is_digest(&reference) { Edit::Remove(reference) } else { Edit::Untag(reference) };
         self.edit(&password, repository, Access::Delete, edit).await?;
@@ -151,7 +152,7 @@ impl Catalog for CatalogApi {
     }
 
     async fn sync_copies(&self, request: Request<v1::SyncCopiesRequest>) -> Reply<v1::SyncCopiesResponse> {
-        let id = known_node(&self.0, request.extensions())?;
+        let id = known_node(&self.0.store, request.extensions())?;
         let request = request.into_inner();
         let state = self.0.store.state();
         let has_no_part = || !request.has_copies && copies::pool(&state).iter().all(|node| node.id != id);
@@ -180,7 +181,7 @@ impl Catalog for CatalogApi {
         &self,
         request: Request<v1::ResolveGrantRequest>,
     ) -> Reply<v1::ResolveGrantResponse> {
-        known_node(&self.0, request.extensions())?;
+        known_node(&self.0.store, request.extensions())?;
         let request = request.into_inner();
         let state = self.0.store.state();
         let image =

@@ -2,13 +2,13 @@
 
 use std::net::IpAddr;
 
+use controller_api::convert::{self, fabric};
+use controller_api::error::ApiError;
+use controller_api::find;
 use controller_core::{Command, Event, NodeId, SpecError};
 use proto::v1;
 
-use crate::api::find_network;
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 /// The most bytes of an id or a name, and the most of either in one request.
 const MAX_NAME_LEN: usize = 253;
@@ -31,7 +31,7 @@ pub(super) async fn attach(
         field: "addresses".to_owned(),
         rule: format!("{} is not a list of IP addresses", addresses.join(", ")),
     })?;
-    let network = find_network(&context.store.state(), &network)?.id;
+    let network = find::network(&context.store.state(), &network)?.id;
     let id = context.ids.task();
     let command = Command::AttachContainer { id, node, container: container_id, network, names, addresses };
     let events = context.store.propose_checked(command).await?;
@@ -42,7 +42,7 @@ pub(super) async fn attach(
     });
     // Gone again when the node gave it back in this very moment.
     let attached = attached.ok_or_else(|| ApiError::not_found("container", id.as_str()))?;
-    let network = state.network(&network).map(|network| convert::fabric_network(network));
+    let network = state.network(&network).map(|network| fabric::fabric_network(network));
     Ok(v1::JoinNetworkResponse { network, addresses: convert::addresses(&attached.addresses) })
 }
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use controller_api::convert;
+use controller_ca::Ca;
 use controller_core::images::ClusterImages;
 use controller_core::registry::Settings;
 use controller_core::{NodeId, State};
 use proto::v1;
 use sha2::{Digest as _, Sha256};
 
-use crate::ca::Ca;
-use crate::convert;
 use crate::grant::Grant;
 
 /// What one agent was told last.

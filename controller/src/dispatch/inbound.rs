@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use controller_api::convert;
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::{Command, NodeDescription, NodeId, State, TaskStatus};
 use parking_lot::Mutex;
@@ -14,8 +16,6 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 use crate::node_health::Observation;
 
 /// The shortest time between two messages of one agent: it batches reports for

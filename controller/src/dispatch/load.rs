@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use controller_api::convert::load;
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::identity::known_node;
 use controller_core::{NodeId, steering};
 use proto::v1::load_server::Load;
 use proto::{Reply, Responses, Streaming, v1};
@@ -11,9 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::DispatchApi;
-use crate::context::{Context, known_node};
-use crate::convert;
-use crate::error::ApiError;
+use crate::context::Context;
 use crate::steering::propose;
 
 #[tonic::async_trait]
@@ -23,7 +24,7 @@ impl Load for DispatchApi {
         request: Request<Streaming<v1::LoadReport>>,
     ) -> Reply<Responses<v1::LoadQuery>> {
         let context = self.context.clone();
-        let node = known_node(&context, request.extensions())?;
+        let node = known_node(&context.store, request.extensions())?;
         if !context.store.status().leading {
             return Err(ApiError::NotLeading.into());
         }
@@ -46,7 +47,7 @@ async fn send_queries(context: &Context, node: NodeId, sender: &mpsc::Sender<Res
     while queries.changed().await.is_ok() {
         if let Some(query) = queries.borrow_and_update().get(&node) {
             // An agent that has not taken the last one needs no other.
-            let _ = sender.try_send(Ok(convert::load_query(query)));
+            let _ = sender.try_send(Ok(load::load_query(query)));
         }
     }
 }
@@ -59,7 +60,7 @@ async fn take_reports(context: &Context, node: NodeId, mut reports: Streaming<v1
             return;
         }
         if let Some(sample) = report.sample {
-            context.steering.take(&state, node, convert::load_sample(sample));
+            context.steering.take(&state, node, load::load_sample(sample));
         }
         let names: BTreeSet<&String> = report.wake.iter().collect();
         let wake_ups: Vec<_> =

@@ -4,7 +4,10 @@
 
 use std::time::{Duration, Instant};
 
+use controller_api::convert;
+use controller_api::error::ApiError;
 use controller_base::pace;
+use controller_ca::{Ca, file_value, wanted_roots};
 use controller_core::assign::{AssignmentDiff, AssignmentSet};
 use controller_core::fabric::fabric;
 use controller_core::peers::image_peers;
@@ -17,10 +20,8 @@ use super::round::Round;
 use super::routing::Told;
 use super::session::Sender;
 use super::{images, volumes};
-use crate::ca::{Ca, wanted_roots};
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::{convert, file_value, grant, registry_login};
+use crate::{grant, registry_login};
 
 /// The shortest pause after a turn. Changes during it become one message.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -138,7 +139,8 @@ impl Chain {
             message.managers = self.managers.clone().filter(|_| has_other_managers);
             message.routing = routing;
             message.peers = convert::peers(image_peers(&state, &self.node, &set, &diff.update));
-            message.fabric = (message.complete || !fabric.is_empty()).then(|| convert::fabric(&fabric));
+            message.fabric = (message.complete || !fabric.is_empty())
+                .then(|| controller_api::convert::fabric::fabric(&fabric));
             if state.node(&self.node).is_some_and(|node| node.description.agent_generation < 6) {
                 drop_ports_with_address(&mut message);
             }

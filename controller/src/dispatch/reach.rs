@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use controller_base::clock::clock;
+use controller_ca::node_client::{Destination, Ways};
 use controller_core::{Command, NodeDescription, NodeId, underlay};
 use parking_lot::Mutex;
 
 use crate::context::Context;
-use crate::node_client::{Destination, Ways};
 use crate::node_health::Observation;
 
 /// Between two calls to a node that answers.

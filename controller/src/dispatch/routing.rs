@@ -1,12 +1,12 @@
 //! What a node's router is to serve, as its agent is told. Private keys are decrypted only into this message.
 
+use controller_ca::Ca;
 use controller_core::object::routing::{Challenge, KeyPair};
 use controller_core::{NodeId, State};
 use proto::v1;
 use sha2::{Digest as _, Sha256};
 
 use super::served;
-use crate::ca::Ca;
 use crate::certificates::{challenge_id, open_key};
 
 /// What one agent was told last.

@@ -2,13 +2,11 @@
 //! the message's size.
 
 use container_spec::route::{Options, Route};
+use controller_ca::{Ca, file_value};
 use controller_core::routes::{self, Share};
 use controller_core::{FileKind, NodeId, Service, State, steering};
 use prost::Message as _;
 use proto::v1;
-
-use crate::ca::Ca;
-use crate::file_value;
 
 /// An agent takes messages of 64 MiB, which carry its tasks too, and the router's configuration is larger than this part.
 pub(super) const MAX_BYTES: usize = 32 << 20;

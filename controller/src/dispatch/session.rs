@@ -4,7 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_api::convert;
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::tls;
 use controller_consensus::store::settled;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::control::{HEARTBEAT, LEASE};
@@ -21,8 +24,6 @@ use tracing::Instrument as _;
 use super::registry::{Registration, Sessions};
 use super::{inbound, outbound, reach};
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 /// How long an agent may take to register.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,7 +42,7 @@ pub(super) fn open(
     if !context.store.status().leading {
         return Err(ApiError::NotLeading);
     }
-    let source = request.extensions().get::<crate::tls::Peer>().map(|peer| peer.address.ip().to_canonical());
+    let source = request.extensions().get::<tls::Peer>().map(|peer| peer.address.ip().to_canonical());
     let (sender, answers) = mpsc::channel(BUFFERED);
     let context = context.clone();
     let sessions = Arc::clone(sessions);

@@ -2,7 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use controller_api::convert;
+use controller_api::convert::cluster_volume::milliseconds;
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::Ca;
+use controller_ca::identity::known_node;
 use controller_core::command::VolumeChange;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, NodeId, State, cluster_volume, try_apply};
@@ -12,12 +17,8 @@ use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use super::DispatchApi;
-use crate::ca::Ca;
-use crate::context::known_node;
-use crate::convert::cluster_volume::milliseconds;
-use crate::error::ApiError;
 use crate::grant::{self, Grant};
-use crate::{convert, protection, registry_login};
+use crate::{protection, registry_login};
 
 /// What one session has been told.
 #[derive(Default)]
@@ -33,7 +34,7 @@ impl Told {
         if std::mem::replace(&mut self.version, version) == version {
             return None;
         }
-        let mut told = convert::volume_assignments(state, node);
+        let mut told = controller_api::convert::cluster_volume::volume_assignments(state, node);
         told.volumes.iter_mut().for_each(|volume| lend(ca, state, volume));
         (told != self.volumes).then(|| {
             self.volumes.clone_from(&told);
@@ -84,8 +85,9 @@ impl VolumeReports for DispatchApi {
         &self,
         request: Request<v1::ReportVolumesRequest>,
     ) -> Reply<v1::ReportVolumesResponse> {
-        let node = known_node(&self.context, request.extensions())?;
-        let reports = convert::volume_reports(request.into_inner().reports).map_err(ApiError::from)?;
+        let node = known_node(&self.context.store, request.extensions())?;
+        let reports = controller_api::convert::cluster_volume::volume_reports(request.into_inner().reports)
+            .map_err(ApiError::from)?;
         let command =
             Command::ChangeVolume { change: Box::new(VolumeChange::Report { node, reports }), at: clock() };
         // What is no news is not written.
@@ -96,7 +98,7 @@ impl VolumeReports for DispatchApi {
     }
 
     async fn report_trash(&self, request: Request<v1::ReportTrashRequest>) -> Reply<v1::ReportTrashResponse> {
-        let node = known_node(&self.context, request.extensions())?;
+        let node = known_node(&self.context.store, request.extensions())?;
         let trash = convert::inventory::trash(request.into_inner());
         protection::record(&self.context, ProtectionChange::Trash { node, trash }).await?;
         Ok(Response::new(v1::ReportTrashResponse {}))
@@ -106,7 +108,7 @@ impl VolumeReports for DispatchApi {
         &self,
         request: Request<v1::RenewVolumeLeasesRequest>,
     ) -> Reply<v1::RenewVolumeLeasesResponse> {
-        let node = known_node(&self.context, request.extensions())?;
+        let node = known_node(&self.context.store, request.extensions())?;
         // Another leader may have written a fence.
         if !self.context.store.read().await {
             return Err(ApiError::NotLeading.into());

@@ -6,16 +6,16 @@
 
 use std::time::SystemTime;
 
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::tls::Peer;
+use controller_ca::{PeerName, Role, VerifiedRequest, hash_secret};
 use controller_core::{Command, Event, Release};
 use proto::v1::controller_entry_server::ControllerEntry;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::ca::{PeerName, Role, VerifiedRequest, hash_secret};
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::tls::Peer;
 
 /// Longest fields that are looked at at all.
 const MAX_REQUEST: usize = 16 * 1024;

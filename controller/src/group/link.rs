@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use controller_ca::node_client::{Destination, NodeClients};
 use controller_consensus::Letter;
 use controller_consensus::own::{Exile, Own};
 use controller_consensus::store::Store;
@@ -14,7 +15,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status};
 
 use super::{ADDRESS, INCARNATION};
-use crate::node_client::{Destination, NodeClients};
 
 /// Before the next attempt. Short: an election may wait for it.
 const PAUSE: Duration = Duration::from_millis(100);

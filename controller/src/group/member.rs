@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use controller_base::clock::clock;
+use controller_ca::fingerprint;
+use controller_ca::node_client::Destination;
 use controller_consensus::Member;
 use controller_core::{Command, Controller, Release, State};
 use proto::v1::DescribeRequest;
@@ -12,9 +14,7 @@ use proto::v1::controller_entry_client::ControllerEntryClient;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::plan::{Step, View};
-use crate::ca::fingerprint;
 use crate::context::Context;
-use crate::node_client::Destination;
 
 /// How often the group is looked at.
 const LOOK: Duration = Duration::from_millis(250);

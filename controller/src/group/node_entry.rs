@@ -1,14 +1,15 @@
 //! The NodeEntry service: what a node asks for itself while it joins, and when it has been promoted.
 
+use controller_api::convert;
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::identity::known_node;
 use controller_core::{Availability, Command, Node, NodeStatus};
 use proto::v1::node_entry_server::NodeEntry;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use crate::context::{Context, known_node};
-use crate::convert;
-use crate::error::ApiError;
+use crate::context::Context;
 
 /// Serves the NodeEntry service.
 #[derive(Clone, Debug)]
@@ -16,7 +17,7 @@ pub(crate) struct NodeEntryApi(pub(crate) Context);
 
 impl NodeEntryApi {
     fn caller(&self, extensions: &http::Extensions) -> Result<Node, ApiError> {
-        let id = known_node(&self.0, extensions)?;
+        let id = known_node(&self.0.store, extensions)?;
         let node = self.0.store.state().node(&id).map(|node| Node::clone(node));
         node.ok_or_else(|| ApiError::not_found("node", id.as_str()))
     }
@@ -58,7 +59,7 @@ impl NodeEntry for NodeEntryApi {
     }
 
     async fn check_join(&self, request: Request<v1::CheckJoinRequest>) -> Reply<v1::GetNodeHealthResponse> {
-        let id = known_node(&self.0, request.extensions())?;
+        let id = known_node(&self.0.store, request.extensions())?;
         Ok(Response::new(crate::node_health::describe(&self.0, id, true).await))
     }
 

@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
+use controller_ca::tls::Peer;
 use controller_consensus::own::Exile;
 use proto::v1::raft_server::Raft;
 use proto::v1::{RaftMessages, RaftMessagesResponse, RaftSnapshotPiece, RaftSnapshotResponse};
@@ -11,7 +12,6 @@ use tonic::{Request, Response, Status};
 
 use super::{ADDRESS, INCARNATION, is_over_for};
 use crate::context::Context;
-use crate::tls::Peer;
 
 /// The largest snapshot that is taken, in bytes; a State of a million tasks has some 500 MB.
 const MAX_SNAPSHOT_BYTES: usize = 4 << 30;

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use controller_api::convert;
+use controller_api::error::ApiError;
 use controller_base::calendar;
 use controller_base::clock::clock;
+use controller_ca::backup::{self, Saved};
 use controller_core::cluster_volume::{self, owner};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::protection::{BackupPolicy, ClusterBackup};
@@ -13,10 +16,7 @@ use controller_core::{Command, NodeId, State, Timestamp, apply, images, protecti
 use proto::v1;
 
 use super::{IMAGES_REPOSITORY, STATE_REPOSITORY, node, refused, together};
-use crate::backup::{self, Saved};
 use crate::context::Context;
-use crate::convert;
-use crate::error::ApiError;
 
 /// Until the first backup, so that whoever has set it up can read its warnings.
 const FIRST_DELAY: Duration = Duration::from_secs(60);

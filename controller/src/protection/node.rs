@@ -1,5 +1,7 @@
 //! Calls to the nodes that run restic.
 
+use controller_api::error::ApiError;
+use controller_ca::node_client::Destination;
 use controller_core::protection::GENERATION;
 use controller_core::{Node, NodeId, State};
 use proto::v1;
@@ -9,8 +11,6 @@ use tonic::{Code, Status};
 
 use super::refused;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 
 /// The list of a repository with years of hourly backups.
 const MAX_MESSAGE: usize = 64 << 20;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::protection;
@@ -11,7 +12,6 @@ use tokio::time::{Instant, sleep};
 
 use super::{IMAGES_REPOSITORY, cluster, node, record, restore};
 use crate::context::Context;
-use crate::error::ApiError;
 
 const RETRY: Duration = Duration::from_secs(30);
 /// For a node to tell the registry of the images that it has restored.

@@ -2,6 +2,7 @@
 
 use container_spec::mount::backup::check_repository;
 use container_spec::mount::is_volume_name;
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::protection::DiskVolume;
@@ -10,7 +11,6 @@ use proto::v1;
 
 use super::{choose, node, refused};
 use crate::context::Context;
-use crate::error::ApiError;
 
 /// Adds where a volume's backups are, also if it was removed, unless the caller has said so.
 pub(crate) fn complete(state: &State, origin: &mut v1::VolumeOrigin) -> Result<(), ApiError> {

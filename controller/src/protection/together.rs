@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::{Node, NodeId, State};
 use futures::future::try_join_all;
@@ -11,7 +12,6 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{node, refused};
 use crate::context::Context;
-use crate::error::ApiError;
 
 /// One node's part.
 struct Call<'a> {

@@ -4,14 +4,14 @@ use std::process::{Command as Program, Stdio};
 
 use container_spec::mount::backup::{Keys, PASSWORD, check_repository};
 use controller_base::clock::clock;
+use controller_ca::Ca;
+use controller_ca::backup::{self, Saved};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::cluster_volume::ClusterVolume;
 use controller_core::{Command, apply, protection};
 use serde::Deserialize;
 
 use super::RecoveryError;
-use crate::backup::{self, Saved};
-use crate::ca::Ca;
 use crate::protection::{IMAGES_REPOSITORY, STATE_REPOSITORY, seal, secret};
 
 const MAX_LISTED: usize = 30;

@@ -11,9 +11,12 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::SystemTime;
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry;
+use controller_ca::tls::Peer;
+use controller_ca::{PeerName, Role, fingerprint};
 use controller_consensus::store::{ProposeError, Store};
 use controller_core::{ADMIN, Command, State, UserRole};
 use proto::rules::{self, Callers, Daemon, Rpc};
@@ -23,9 +26,6 @@ use tower::{Layer, Service};
 use tracing::{Instrument as _, Span};
 
 use super::forward;
-use crate::ca::{PeerName, Role, fingerprint};
-use crate::error::ApiError;
-use crate::tls::Peer;
 
 /// Authorises one call. If it counts as a user's, returns that user.
 fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Result<Option<Caller>, Status> {

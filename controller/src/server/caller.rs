@@ -5,13 +5,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime};
 
+use controller_ca::tls::{Peer, VerifiedPeer};
+use controller_ca::{PeerName, Role};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue};
 use tonic::body::Body;
 use tower::{Layer, Service};
-
-use crate::ca::{PeerName, Role};
-use crate::tls::{Peer, VerifiedPeer};
 
 /// `<name> <seconds since 1970 when the certificate ends>`, with ` late` behind it for one of a retired root; `-` for a
 /// caller without a certificate.

@@ -10,17 +10,19 @@ mod session;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_ca::node_client::Destination;
 use controller_core::dashboard::DashboardUrl;
 use controller_core::object::routing::RoutingChange;
 use controller_core::{Command, Controller};
-use proto::v1::{self, dashboard_logins_client::DashboardLoginsClient};
+use proto::v1;
+use proto::v1::dashboard_logins_client::DashboardLoginsClient;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 
-pub(super) use self::login::LoginApi;
 use self::session::Cookies;
 use crate::context::Context;
-use crate::node_client::Destination;
+
+pub(super) use self::login::LoginApi;
 
 const REGISTER_INTERVAL: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

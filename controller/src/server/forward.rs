@@ -10,9 +10,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::cause::root_cause;
 use controller_base::telemetry::current_traceparent;
+use controller_ca::node_client::{Destination, NotConnected};
 use controller_core::{Node, State, UserRole};
 use http::header::{HeaderName, HeaderValue};
 use proto::rules::Rpc;
@@ -22,8 +24,6 @@ use tower::{Layer, Service, ServiceExt};
 
 use self::restricted::Restricted;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::{Destination, NotConnected};
 
 /// Metadata that names the node: its name, its id, or a unique beginning of the id.
 pub(super) const NODE: HeaderName = HeaderName::from_static("roadstead-node");

@@ -9,8 +9,10 @@ use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::cause::root_cause;
 use controller_base::telemetry::current_traceparent;
+use controller_ca::node_client::{Destination, NotConnected};
 use http::HeaderName;
 use proto::rules::{Consistency, Rpc};
 use tokio::time::timeout;
@@ -20,8 +22,6 @@ use tower::{Layer, Service, ServiceExt as _};
 
 use super::caller::{Forwarded, state_caller};
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::{Destination, NotConnected};
 
 /// Metadata of a caller that is content with what any controller knows.
 const STALE: HeaderName = HeaderName::from_static("roadstead-stale");

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use controller::ca::{Ca, PeerName, Role};
-use controller::tls::Limits;
+use controller_ca::tls::Limits;
+use controller_ca::{Ca, PeerName, Role};
 use proto::v1;
 use proto::v1::control_client::ControlClient;
 use proto::v1::dispatch_client::DispatchClient;

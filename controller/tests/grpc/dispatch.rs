@@ -161,7 +161,7 @@ async fn the_newer_session_of_a_node_ends_the_older_one() {
 #[tokio::test]
 async fn a_node_the_state_does_not_know_is_refused() {
     let rig = Rig::start().await;
-    let card = rig.card(controller::ca::Role::Node, &"x".repeat(25));
+    let card = rig.card(controller_ca::Role::Node, &"x".repeat(25));
     let status = Agent::open(&rig, &card).await.err().expect("it was let in");
     assert_eq!(status.code(), Code::PermissionDenied);
     assert!(status.message().contains("join again"), "{status}");

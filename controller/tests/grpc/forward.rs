@@ -1,5 +1,6 @@
 //! Calls for a node's agent that come to the controller.
 
+use controller_ca::Role;
 use proto::v1;
 use proto::v1::node_control_client::NodeControlClient;
 use tonic::{Code, Request, Status};
@@ -7,7 +8,6 @@ use tonic::{Code, Request, Status};
 use crate::dispatch::Agent;
 use crate::node_api::NodeApi;
 use crate::rig::{Card, Rig};
-use controller::ca::Role;
 
 fn admin_card(rig: &Rig) -> Card {
     rig.card(Role::User, "admin")

@@ -1,7 +1,7 @@
 //! What an earlier controller would lose waits until there is none.
 
-use controller::ca::JoinToken;
-use controller::identity::join::Introduction;
+use controller::join::{self, Introduction};
+use controller_ca::JoinToken;
 use controller_core::{Command, GENERATION, Release, Timestamp};
 use proto::v1::{self, ListNodesRequest};
 use tonic::Code;
@@ -43,7 +43,7 @@ async fn a_controller_that_has_joined_but_not_started_holds_nothing_back() {
     let data = tempfile::tempdir().unwrap();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let own = Introduction { name: "c2", address: &silent.local_addr().unwrap().to_string() };
-    controller::identity::join::join(data.path(), &token, &[rig.address.to_string()], own).await.unwrap();
+    join::join(data.path(), &token, &[rig.address.to_string()], own).await.unwrap();
     assert_eq!(rig.store.state().controllers().count(), 2);
     assert_eq!(rig.store.state().generation(), GENERATION);
     rig.stop().await;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use controller::ca::{JoinToken, PeerName, Role};
+use controller_ca::{JoinToken, PeerName, Role};
 use controller_core::{Command, Timestamp};
 use proto::v1;
 use proto::v1::control_client::ControlClient;

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use controller::ca::{Ca, PeerName, Role, VerifiedRequest};
 use controller::server::Services;
-use controller::tls::Limits;
 use controller_base::ids::SharedIds;
+use controller_ca::tls::Limits;
+use controller_ca::{Ca, PeerName, Role, VerifiedRequest};
 use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_consensus::{MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
@@ -130,7 +130,7 @@ impl Rig {
     pub(crate) async fn node(&self, name: &str) -> (NodeId, Card) {
         let ids = SharedIds::random().unwrap();
         let id = ids.node();
-        let token_hash = controller::ca::hash_secret(name);
+        let token_hash = controller_ca::hash_secret(name);
         let at = Timestamp(1);
         let expires = Timestamp(2);
         let role = controller_core::Role::Agent;

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use controller::ca::JoinToken;
+use controller_ca::JoinToken;
 use parking_lot::Mutex;
-use proto::v1::{self, TaskState, identity_client::IdentityClient, session_request::Message as Up};
+use proto::v1::identity_client::IdentityClient;
+use proto::v1::session_request::Message as Up;
+use proto::v1::{self, TaskState};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, interval, sleep, sleep_until, timeout};

@@ -1,7 +1,7 @@
 //! What a controller does for cluster volumes outside of its decisions: takes reports, renews leases, and starts the moves
 //! and failovers that people ask for.
 
-use controller::convert;
+use controller_api::convert;
 use controller_consensus::RaftInput;
 use controller_core::cluster_volume::group::Groups;
 use controller_core::cluster_volume::{self, failover, moves};
@@ -29,7 +29,7 @@ impl World {
         let Some(process) = self.members[member].process.as_ref().filter(|one| one.standing.leading) else {
             return Ok(());
         };
-        let reports = convert::volume_reports(reports)
+        let reports = controller_api::convert::cluster_volume::volume_reports(reports)
             .map_err(|error| Broken::new("an agent's report is understood", error))?;
         let command = Command::ChangeVolume { change: Box::new(VolumeChange::Report { node, reports }), at };
         match try_apply(&mut process.state.clone(), &command) {

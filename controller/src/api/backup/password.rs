@@ -2,8 +2,10 @@
 //! the old one after that, so every backup opens at every moment.
 
 use container_spec::mount::backup::Keys;
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_ca::file_value;
 use controller_core::object::protection::BackupPolicy;
 use controller_core::{Command, FileKind, Node, State, protection};
 use proto::v1;
@@ -11,7 +13,6 @@ use tonic::Status;
 
 use super::policy;
 use crate::context::Context;
-use crate::error::ApiError;
 use crate::protection::{
     IMAGES_REPOSITORY, STATE_REPOSITORY, cluster, cluster_keys, for_nodes, node, refused, seal, secret,
 };
@@ -100,14 +101,8 @@ fn new_secret(
     }
     let file =
         state.file_by_name(FileKind::Secret, name).ok_or_else(|| ApiError::not_found("secret", name))?;
-    let value = Some(crate::api::file::version(
-        context,
-        FileKind::Secret,
-        &file.id,
-        file.newest() + 1,
-        &data,
-        false,
-    )?);
+    let value =
+        Some(file_value::version(&context.ca, FileKind::Secret, &file.id, file.newest() + 1, &data, false)?);
     Ok((
         v1::FileValue { data },
         Command::UpdateFile {

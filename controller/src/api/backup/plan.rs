@@ -6,7 +6,9 @@ use std::time::Duration;
 use container_spec::mount::backup::{Backup, Keys, OPT_OUT_LABEL};
 use container_spec::mount::cluster::Options;
 use container_spec::mount::{Kind, Mount};
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::file_value;
 use controller_core::volume::group::all_sources;
 use controller_core::volume::survey::Survey;
 use controller_core::volume::{self, Source};
@@ -17,8 +19,6 @@ use tonic::Code;
 
 use crate::api::cluster_volume::check;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::file_value;
 use crate::protection::{choose, node, refused};
 
 /// From here on a freeze is announced.

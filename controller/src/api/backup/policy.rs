@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use container_spec::mount::backup::{Backup, Keys, duration_text};
 use container_spec::mount::cluster::Options;
+use controller_api::error::ApiError;
 use controller_base::calendar;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_ca::backup::MIN_PASSPHRASE_CHARS;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::protection::BackupPolicy;
 use controller_core::{Command, Schedule, State, protection};
@@ -14,9 +16,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
 use tonic::Status;
 
-use crate::backup::MIN_PASSPHRASE_CHARS;
 use crate::context::Context;
-use crate::error::ApiError;
 use crate::protection::{STATE_REPOSITORY, cluster, for_nodes, node, refused, seal};
 
 const MAX_SECRET_BYTES: usize = 16 << 10;

@@ -1,5 +1,7 @@
 //! Restores one volume, or those of a stack, under their own names.
 
+use controller_api::error::ApiError;
+use controller_api::find;
 use controller_base::caller::Caller;
 use controller_core::cluster_volume::group::Groups;
 use controller_core::cluster_volume::{self, remedy};
@@ -8,7 +10,6 @@ use proto::v1;
 
 use crate::api::cluster_volume::replace;
 use crate::context::Context;
-use crate::error::ApiError;
 use crate::protection::{choose, refused, restore};
 
 const MAX_VOLUMES: usize = 1000;
@@ -59,7 +60,7 @@ fn place<'a>(
     origins: &[v1::VolumeOrigin],
     wished: &str,
 ) -> Result<Vec<&'a Node>, ApiError> {
-    let wished = (!wished.is_empty()).then(|| crate::api::node::find(state, wished)).transpose()?;
+    let wished = (!wished.is_empty()).then(|| find::node(state, wished)).transpose()?;
     let mut trial = state.clone();
     let mut nodes = Vec::new();
     for name in origins.iter().map(|origin| &origin.volume) {

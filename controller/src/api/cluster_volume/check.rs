@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use container_spec::mount::cluster::Options;
+use controller_api::error::ApiError;
+use controller_ca::node_client::Destination;
 use controller_core::cluster_volume::{GENERATION, owner};
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::Pending;
@@ -16,8 +18,6 @@ use tonic::{Response, Status};
 
 use crate::api::data;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 
 /// A node may have to measure a large volume.
 const TIMEOUT: Duration = Duration::from_secs(120);

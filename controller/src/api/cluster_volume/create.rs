@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use container_spec::mount::cluster::{Options, check_repository};
 use container_spec::mount::is_volume_name;
+use controller_api::error::ApiError;
+use controller_api::find::node as find_node;
 use controller_core::cluster_volume::GENERATION;
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::{ClusterVolume, Origin, Pending};
@@ -11,9 +13,7 @@ use controller_core::{Node, Refusal, SpecError, State};
 use proto::v1;
 
 use super::{check, find};
-use crate::api::node::find as find_node;
 use crate::context::Context;
-use crate::error::ApiError;
 
 const MAX_LABEL_BYTES: usize = 32 << 10;
 

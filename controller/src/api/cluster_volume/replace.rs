@@ -1,17 +1,20 @@
 //! Gives a name to data that a node has: to undelete, import or rename a volume.
 
 use container_spec::mount::is_volume_name;
-use controller_core::cluster_volume::{self, group::Groups, remedy};
+use controller_api::convert::inventory;
+use controller_api::error::ApiError;
+use controller_api::find;
+use controller_ca::node_client::Destination;
+use controller_core::cluster_volume::group::Groups;
+use controller_core::cluster_volume::{self, remedy};
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::protection::DiskVolume;
 use controller_core::{Node, Refusal, State, protection};
-use proto::v1::{self, volumes_client::VolumesClient};
+use proto::v1;
+use proto::v1::volumes_client::VolumesClient;
 
 use super::check;
 use crate::context::Context;
-use crate::convert::inventory;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 use crate::protection::{node, refused, restore};
 
 pub(super) async fn replace(
@@ -30,7 +33,7 @@ pub(super) async fn replace(
     {
         return Err(Refusal::Exists { object: format!("volume {name}") }.into());
     }
-    let node = crate::api::node::find(&state, &request.node)?;
+    let node = find::node(&state, &request.node)?;
     check_node(&state, &name, node)?;
     let source = describe(context, node, &request.from).await?;
     // What had this name in the cluster gets it back, whatever a container has created on another node.

@@ -6,8 +6,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::clock;
 use controller_base::telemetry::current_traceparent;
+use controller_ca::node_client::{Destination, NotConnected};
 use controller_core::{NodeId, TaskId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -20,8 +22,6 @@ use tonic::{Code, Request, Status};
 use super::query::Query;
 use super::{Batch, older_agent};
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::{Destination, NotConnected};
 
 /// Between two looks at the State while waiting, and between two attempts.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);

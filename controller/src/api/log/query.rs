@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use controller_api::error::ApiError;
+use controller_api::{find, redact};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_core::{NodeId, ServiceId, SpecError, State, Task, TaskState, User};
@@ -10,8 +12,6 @@ use proto::v1;
 use tonic::Status;
 
 use super::stack_revision::RevisionFilter;
-use crate::api::{redact, task};
-use crate::error::ApiError;
 
 /// The most bytes in a pattern.
 const MAX_GREP_BYTES: usize = 1024;
@@ -60,7 +60,7 @@ impl Query {
     }
 
     fn find_service(&mut self, state: &State) -> Result<(), ApiError> {
-        let id = match task::service_id(state, &self.request.service) {
+        let id = match find::service_id(state, &self.request.service) {
             Ok(id) => id,
             Err(error) if self.request.service.is_empty() => return Err(error),
             Err(error) => {

@@ -6,10 +6,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use controller_api::error::ApiError;
 use controller_core::object::Revision;
 use controller_core::{Action, Service, StackContent, StackState, State};
-
-use crate::error::ApiError;
 
 /// The lines of one service.
 enum Lines {

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use controller_ca::node_client::Destination;
 use controller_core::{Protocol, PublishedPort, Service, State};
-use proto::v1::{self, container_ports_client::ContainerPortsClient};
+use proto::v1;
+use proto::v1::container_ports_client::ContainerPortsClient;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::context::Context;
-use crate::node_client::Destination;
 use crate::status;
 
 /// How long a program that has just started may take to listen.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use controller_api::error::ApiError;
+use controller_api::finding;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_consensus::store::ProposeError;
@@ -14,8 +16,6 @@ use tonic::{Request, Response};
 
 use super::ObserveApi;
 use crate::alerts::{self, Endpoint};
-use crate::error::ApiError;
-use crate::status;
 
 const MAX_NAME_BYTES: usize = 63;
 const MAX_TEXT_BYTES: usize = 1024;
@@ -71,7 +71,7 @@ impl Alerts for ObserveApi {
             alerting.receivers.values().map(|one| receiver_to_wire(one, errors.get(&one.name).cloned()));
         let silences = alerting.silences.iter().filter(|(_, silence)| now < silence.until);
         Ok(Response::new(v1::ListAlertsResponse {
-            alerts: alerting.firing().map(|alert| status::to_wire(&state, alert.finding.clone())).collect(),
+            alerts: alerting.firing().map(|alert| finding::to_wire(&state, alert.finding.clone())).collect(),
             receivers: receivers.collect(),
             silences: silences.map(|(id, silence)| silence_to_wire(*id, silence.clone())).collect(),
             delay_seconds: alerting.delay().as_secs().try_into().unwrap_or(u32::MAX),
@@ -187,7 +187,7 @@ fn receiver_to_wire(receiver: &Receiver, error: Option<String>) -> v1::Receiver 
         r#type: receiver.kind.name().to_owned(),
         // It may hold a key.
         template: String::new(),
-        min_severity: status::severity_to_wire(receiver.min_severity).into(),
+        min_severity: finding::severity_to_wire(receiver.min_severity).into(),
         interval_seconds: receiver.interval_seconds,
         host: receiver.host.clone(),
         error: error.unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_core::{ADMIN, Timestamp, UserRole};
@@ -16,7 +17,6 @@ use tonic::{Request, Response, Status};
 
 use super::ObserveApi;
 use crate::context::Context;
-use crate::error::ApiError;
 use crate::events::{Filter, Position};
 
 /// How often a quiet stream looks whether it has to end.

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use controller_api::error::ApiError;
+use controller_api::find;
+use controller_ca::node_client::Destination;
 use controller_core::registry::{Repository, copies};
 use controller_core::{Availability, Node, State, Timestamp, images};
 use proto::v1;
 
-use crate::api::node;
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 
 const MAX_LISTED_COPIES: usize = 10;
 /// For a node to list its images.
@@ -65,7 +65,7 @@ pub(super) async fn last_copies(
     name: &str,
 ) -> Result<v1::ListLastCopiesResponse, ApiError> {
     let state = context.store.state();
-    let node = node::find(&state, name)?;
+    let node = find::node(&state, name)?;
     let mut others = images::holders_first(&state);
     others.retain(|other| other.id != node.id);
     // The State does not say who has distributed images.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use controller_api::convert;
 use controller_core::object::StackContent;
 use controller_core::spec::ComposeService;
 use controller_core::{EndpointMode, PublishedPort, ServiceSpec, State, generation};
@@ -11,7 +12,6 @@ use sha2::{Digest, Sha256};
 use tonic::Status;
 
 use super::plan::{Trial, about};
-use crate::convert;
 
 /// The numbers that are given out, as in Swarm.
 const AUTOMATIC_PORTS: RangeInclusive<u16> = 30_000..=32_767;

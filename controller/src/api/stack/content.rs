@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use container_spec::route::Route;
 use container_spec::task::MAX_ARCHIVE_BYTES;
-use controller_core::NetworkSpec;
+use controller_api::{access, convert};
+use controller_ca::file_value;
 use controller_core::spec::registry;
 use controller_core::{
-    Command, Dependency, File, FileId, FileKind, STACK_LABEL, Service, StackContent, StackNetwork,
-    StackService, State, TaskFile, is_of_stack, protection, routes, volume,
+    Command, Dependency, File, FileId, FileKind, NetworkSpec, STACK_LABEL, Service, StackContent,
+    StackNetwork, StackService, State, TaskFile, is_of_stack, protection, routes, volume,
 };
-use proto::v1::{self, stack_dependency::Condition};
+use proto::v1;
+use proto::v1::stack_dependency::Condition;
 use tokio::task::JoinSet;
 use tonic::Status;
 
@@ -19,9 +21,8 @@ use super::compose;
 use super::plan::{Trial, about, foreign};
 use crate::api::follow::Update;
 use crate::api::image::{self, Lookup};
-use crate::api::{access, data, file};
+use crate::api::{data, file};
 use crate::context::Context;
-use crate::{convert, file_value};
 
 /// The most services, networks, or secrets and configs of one stack.
 const MAX_OBJECTS: usize = 1_000;
@@ -206,7 +207,7 @@ fn file(
     labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
     let seal = |id: &FileId, number: u64| match wanted.is_archive {
         true => file::archive_version(context, id, number, &value),
-        false => file::version(context, kind, id, number, &value, wanted.is_template),
+        false => file_value::version(&context.ca, kind, id, number, &value, wanted.is_template),
     };
     let Some(live) = trial.state.file_by_name(kind, &name).cloned() else {
         let id = context.ids.file();

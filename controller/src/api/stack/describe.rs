@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::route::Route;
+use controller_ca::Ca;
 use controller_core::{
     Action, Difference, Mode, Order, Service, ServiceFile, ServiceSpec, StackContent, State, TaskFile,
 };
 
 use crate::api::data;
-use crate::ca::Ca;
 use crate::registry_login;
 
 /// The most names in one detail.

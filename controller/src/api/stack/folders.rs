@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use controller_ca::node_client::Destination;
 use controller_core::object::StackContent;
 use controller_core::{State, volume};
-use proto::v1::{self, volumes_client::VolumesClient};
+use proto::v1;
+use proto::v1::volumes_client::VolumesClient;
 use tonic::Status;
 
 use super::plan::Trial;
-use crate::node_client::Destination;
 
 /// A node reads the files that have changed. Without its answer the deploy goes on, and a conflicting file stays as it is.
 const TIMEOUT: Duration = Duration::from_secs(10);

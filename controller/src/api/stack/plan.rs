@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use controller_api::error::ApiError;
+use controller_api::{access, convert};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::suggest;
@@ -20,10 +22,9 @@ use tonic::Status;
 
 use super::{compose, content, describe, folders};
 use crate::api::follow::{self, Update};
-use crate::api::{access, backup, cluster_volume, data, route_check, trust};
+use crate::api::{backup, cluster_volume, data, route_check, trust};
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::{convert, stack};
+use crate::stack;
 
 /// A change that is ready to be proposed.
 pub(super) struct Plan {

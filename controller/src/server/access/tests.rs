@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_ca::tls::VerifiedPeer;
 use controller_core::{Ids, Timestamp, User, try_apply};
 use proto::rules::RPCS;
 use tonic::Code;
 
 use super::*;
-use crate::tls::VerifiedPeer;
 
 const NOW: SystemTime = SystemTime::UNIX_EPOCH;
 

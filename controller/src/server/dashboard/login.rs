@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::ids::RandomError;
+use controller_ca::node_client::Destination;
 use controller_core::dashboard::DashboardUrl;
 use controller_core::{ADMIN, Command, State, User, UserId, UserRole};
 use parking_lot::Mutex;
@@ -21,8 +23,6 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use crate::context::Context;
-use crate::error::ApiError;
-use crate::node_client::Destination;
 
 const CODE_LIFETIME: Duration = Duration::from_secs(60);
 const MAX_CODES_PER_USER: usize = 20;

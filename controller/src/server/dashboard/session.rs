@@ -7,7 +7,10 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::tls::{Peer, VerifiedPeer};
+use controller_ca::{PeerName, Role};
 use controller_core::Timestamp;
 use controller_core::dashboard::DashboardUrl;
 use dashboard::{Connection, Sessions, Transport};
@@ -17,12 +20,9 @@ use tonic::service::Routes;
 use tower::ServiceBuilder;
 
 use super::LoginApi;
-use crate::ca::{PeerName, Role};
-use crate::error::ApiError;
 use crate::server::access::AccessLayer;
 use crate::server::forward::ForwardLayer;
 use crate::server::lead::LeadLayer;
-use crate::tls::{Peer, VerifiedPeer};
 
 const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 

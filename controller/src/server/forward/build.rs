@@ -1,10 +1,9 @@
 //! Builds of users who are no administrators. The node restricts them, and is told here whose they are.
 
+use controller_api::host_access;
 use controller_core::{Node, User, UserRole};
 use http::{HeaderMap, HeaderValue};
 use tonic::Status;
-
-use crate::host_access;
 
 /// The agent's builder knows these names too.
 const OPERATOR: &str = "roadstead-operator";

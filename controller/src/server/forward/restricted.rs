@@ -1,6 +1,7 @@
 //! The calls for a node whose answers some users may see only in part. The controller applies their restrictions itself,
 //! so that these hold with an agent of any version.
 
+use controller_api::redact;
 use controller_base::caller::Caller;
 use controller_core::{State, User};
 use futures::TryStreamExt as _;
@@ -12,8 +13,6 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
-
-use crate::api::redact;
 
 /// A call that cannot be passed on as it is.
 pub(super) enum Restricted {

@@ -1,0 +1,76 @@
+//! What nodes say of their disks. What is malformed or too much is left out, so that it keeps no node from its session.
+
+use std::collections::BTreeMap;
+
+use container_spec::mount::{cluster::MAX_SIZE, is_volume_name};
+use container_spec::task::{SLOT_LABEL, STACK_LABEL};
+use controller_core::NetworkAddress;
+use controller_core::command::protection::{Inventory, RunningTask};
+use controller_core::object::protection::{DiskVolume, Trash};
+use proto::v1;
+
+const MAX_VOLUMES: usize = 10_000;
+const MAX_TRASH: usize = 1000;
+const MAX_LABEL_BYTES: usize = 4200;
+/// IDs and epochs stay far from overflowing.
+const MAX_NUMBER: u64 = 1 << 53;
+
+pub(crate) fn labels(mut labels: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    labels.retain(|key, value| (key == STACK_LABEL || key == SLOT_LABEL) && value.len() <= MAX_LABEL_BYTES);
+    labels
+}
+
+pub fn disk_volume(volume: v1::DiskVolume) -> Option<DiskVolume> {
+    let v1::DiskVolume { name, id, epoch, is_live, is_sealed, is_plain, size_bytes, labels: given } = volume;
+    let is_valid = is_volume_name(&name) && id.max(epoch) < MAX_NUMBER && size_bytes <= MAX_SIZE;
+    let size = (size_bytes != 0).then_some(size_bytes);
+    is_valid.then(|| DiskVolume {
+        name,
+        id,
+        epoch,
+        is_live,
+        is_sealed,
+        is_plain,
+        size,
+        labels: labels(given),
+    })
+}
+
+fn running_task(task: v1::RunningTask) -> Option<RunningTask> {
+    let address = |held: &v1::NetworkAddress| {
+        Some(NetworkAddress { network: held.network_id.parse().ok()?, address: held.address.parse().ok()? })
+    };
+    Some(RunningTask {
+        id: task.task_id.parse().ok()?,
+        service: task.service_id.parse().ok()?,
+        slot: task.slot,
+        spec_version: task.revision,
+        addresses: task.addresses.iter().map(address).collect::<Option<_>>()?,
+        volumes: task.volumes.into_iter().filter(|name| is_volume_name(name)).collect(),
+    })
+}
+
+/// The volumes and tasks of a node.
+#[must_use]
+pub fn inventory(inventory: v1::Inventory) -> Inventory {
+    Inventory {
+        volumes: inventory.volumes.into_iter().filter_map(disk_volume).take(MAX_VOLUMES).collect(),
+        tasks: inventory.tasks.into_iter().filter_map(running_task).take(MAX_VOLUMES).collect(),
+    }
+}
+
+pub fn trash(request: v1::ReportTrashRequest) -> Trash {
+    let entries = request.entries.into_iter().filter(|entry| is_volume_name(&entry.key));
+    let entry = |entry: v1::TrashEntry| {
+        Some((entry.key, DiskVolume { labels: BTreeMap::new(), ..disk_volume(entry.volume?)? }))
+    };
+    Trash {
+        entries: entries.filter_map(entry).take(MAX_TRASH).collect(),
+        set_aside: request
+            .set_aside
+            .into_iter()
+            .filter(|name| is_volume_name(name))
+            .take(MAX_TRASH)
+            .collect(),
+    }
+}
