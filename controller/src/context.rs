@@ -9,9 +9,9 @@ use controller_ca::node_client::NodeClients;
 use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_core::NetworkPools;
+use controller_routes::certificates::Acknowledgements;
 
 use crate::alerts::ReceiverErrors;
-use crate::certificates::Acknowledgements;
 use crate::events::Events;
 use crate::leader::LeaderHandle;
 use crate::steering::Steering;

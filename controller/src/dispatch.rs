@@ -18,7 +18,6 @@
 
 pub(crate) mod catalog;
 mod container;
-mod floating;
 mod images;
 mod inbound;
 mod load;
@@ -27,8 +26,6 @@ mod outbound;
 mod reach;
 mod registry;
 mod round;
-mod routing;
-mod served;
 pub mod session;
 mod volumes;
 

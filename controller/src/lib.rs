@@ -17,7 +17,6 @@
 
 mod alerts;
 pub mod api;
-mod certificates;
 pub mod config;
 mod context;
 pub mod data_dir;

@@ -21,6 +21,7 @@ use controller_ca::{Ca, CaError};
 use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_core::NetworkPools;
+use controller_routes::certificates;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use proto::v1;
 use tokio::net::TcpListener;
@@ -39,7 +40,6 @@ use crate::api::cluster_volume::ClusterVolumesApi;
 use crate::api::controller::ControllersApi;
 use crate::api::file::SecretsApi;
 use crate::api::registry::RegistryApi;
-use crate::api::route::RoutesApi;
 use crate::api::stack::StacksApi;
 use crate::api::steer::SteerApi;
 use crate::api::swarm::SwarmApi;
@@ -151,8 +151,7 @@ pub async fn serve(
     let server_config = tls::server_config(&ca, Arc::clone(&certificate))?;
     let incoming = tls::incoming(listener, server_config, ca.clone(), limits);
     let (close, closing) = watch::channel(false);
-    let challenges = crate::certificates::Acknowledgements::default();
-    let certificates = crate::certificates::run(store.clone(), ca.clone(), challenges.clone(), acme_dns_hook);
+    let challenges = certificates::Acknowledgements::default();
     let links = group::keep_links(store.clone(), own.clone(), controllers.clone());
     let closing = Closing(closing);
     let mut features = Vec::new();
@@ -164,6 +163,9 @@ pub async fn serve(
         nodes: nodes.clone(),
     };
     features.push(controller_ca::feature(&authority, certificate, admin_dir));
+    let routing =
+        controller_routes::Context { store: store.clone(), ca: ca.clone(), challenges: challenges.clone() };
+    features.push(controller_routes::feature(&routing, acme_dns_hook));
     let context = Context {
         store,
         leader,
@@ -214,7 +216,6 @@ pub async fn serve(
         result = &mut server => return Ok(result?),
         () = shutdown => {}
         _ = loops.next() => {}
-        () = certificates => {}
         () = links => {}
         () = deploys => {}
         () = members => {}
@@ -245,7 +246,7 @@ fn routes(context: Context) -> Routes {
     );
     let routes = crate::api::observe::add_to(routes, &context);
     proto::routes(
-        crate::api::floating::FloatingApi::add_to(routes, context.clone()),
+        routes,
         [
             v1::control_server::service(ControlApi::new(context.clone())),
             v1::steer_server::service(SteerApi::new(context.clone())),
@@ -262,7 +263,6 @@ fn routes(context: Context) -> Routes {
             v1::controllers_server::service(ControllersApi::new(context.clone())),
             v1::controller_entry_server::service(EntryApi::new(context.clone())),
             v1::raft_server::service(RaftApi::new(context.clone())).max_decoding_message_size(RAFT_MAX),
-            v1::routes_server::service(RoutesApi::new(context.clone())),
             v1::swarm_server::service(SwarmApi(context.clone())),
             v1::node_entry_server::service(NodeEntryApi(context.clone())),
             v1::users_server::service(UsersApi::new(context.clone())),

@@ -132,7 +132,7 @@ const RULES: &[Rule] = &[
             "agent/engine/tests/",
             "agent/volume/src/plugin.rs",
             "controller/src/alerts/endpoint.rs",
-            "controller/src/certificates/http.rs",
+            "controller/routes/src/certificates/http.rs",
             "tests/tidy/",
         ],
         "HTTP is for registries, downloads, hosted log services, volume plugins, ACME and alerts",
@@ -162,7 +162,7 @@ const RULES: &[Rule] = &[
         word: "Command::new",
         within: &["controller/src/", "agent/runtime/src/"],
         // What an OCI configuration calls hooks, and the DNS hook of ACME.
-        except: &["agent/runtime/src/oci/hook.rs", "controller/src/certificates/hook.rs"],
+        except: &["agent/runtime/src/oci/hook.rs", "controller/routes/src/certificates/hook.rs"],
         in_tests: true,
         why: "no helper processes",
     },

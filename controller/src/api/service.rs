@@ -6,10 +6,11 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
 use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
+use controller_routes::check;
 use proto::v1;
 
 use super::image::{self, Lookup};
-use super::{data, one_off, route_check};
+use super::{data, one_off};
 use crate::context::Context;
 
 pub(super) async fn create(
@@ -28,7 +29,7 @@ pub(super) async fn create(
     let mut spec = convert::service_spec(&state, request.spec, None)?;
     check_namespaces(&spec, None)?;
     data::check_agents(&state, &spec)?;
-    route_check::check(&context.ca, &state, &state, &spec)?;
+    check::check(&context.ca, &state, &state, &spec)?;
     data::locate(context, &state, &spec).await?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
@@ -37,7 +38,7 @@ pub(super) async fn create(
     access::check_image(&state, caller, &spec.container.image, &source)?;
     warnings.extend(port_warning(&context.store.state(), &spec));
     warnings.extend(start_first_warning(&state, &spec));
-    warnings.extend(route_check::label_warning(&state, &spec));
+    warnings.extend(check::label_warning(&state, &spec));
     let command = Command::CreateService { id, spec, source, trace: current_traceparent(), at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings })
@@ -60,7 +61,7 @@ pub(super) async fn update(
     // A stale request has the replicas of an earlier step, and is refused as stale.
     let ignored = if request.version == before.version { check_replicas(&before.spec, &spec)? } else { None };
     data::check_agents(&state, &spec)?;
-    route_check::check(&context.ca, &state, &state, &spec)?;
+    check::check(&context.ca, &state, &state, &spec)?;
     data::locate(context, &state, &spec).await?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
         (true, _) => (request.auth, Lookup::Never),

@@ -12,12 +12,13 @@ use controller_core::assign::{AssignmentDiff, AssignmentSet};
 use controller_core::fabric::fabric;
 use controller_core::peers::image_peers;
 use controller_core::{NodeId, State};
+use controller_routes::dispatch::floating;
+use controller_routes::dispatch::routing::Told;
 use proto::v1;
 use proto::v1::session_response::Message as Down;
 use tokio::sync::Mutex;
 
 use super::round::Round;
-use super::routing::Told;
 use super::session::Sender;
 use super::{images, volumes};
 use crate::context::Context;
@@ -101,7 +102,7 @@ impl Chain {
     /// The message that brings the agent to the round's State; none when it is there.
     fn next(&mut self, round: &mut Round) -> Option<v1::Assignments> {
         let state = round.state.clone();
-        let floating = super::floating::next(&mut self.floating, &state, &self.node);
+        let floating = floating::next(&mut self.floating, &state, &self.node);
         let images = self.images.next(&round.images, &self.node);
         let image_settings = self.images.settings(&self.ca, &state, &self.node);
         let renew = self.renew(&state);

@@ -16,13 +16,14 @@ use controller_core::{
     ADMIN, Action, Command, Difference, NetworkSpec, PublishedPort, Refusal, StackContent, StackNetwork,
     StackRevision, StackState, StackStep, State, Timestamp, is_of_stack, routes, try_apply,
 };
+use controller_routes::check;
 use proto::v1;
 use proto::v1::stack_change::To;
 use tonic::Status;
 
 use super::{compose, content, describe, folders};
 use crate::api::follow::{self, Update};
-use crate::api::{backup, cluster_volume, data, route_check, trust};
+use crate::api::{backup, cluster_volume, data, trust};
 use crate::context::Context;
 use crate::stack;
 
@@ -442,7 +443,7 @@ fn try_services(
         controller_core::apply(&mut state, &removal);
     }
     for spec in wanted.services.iter().map(|service| &service.spec) {
-        route_check::check(&trial.context.ca, live, &state, spec).map_err(about("service", &spec.name))?;
+        check::check(&trial.context.ca, live, &state, spec).map_err(about("service", &spec.name))?;
     }
     Ok(differences)
 }

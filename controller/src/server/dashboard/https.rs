@@ -7,6 +7,7 @@ use axum::Router;
 use controller_base::clock::clock;
 use controller_core::certificates;
 use controller_core::dashboard::DashboardUrl;
+use controller_routes::certificates::open_key;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -18,7 +19,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::certificates::open_key;
 use crate::context::Context;
 
 /// Further connections wait to be accepted. WebSockets, which need a login, do not count.

@@ -33,8 +33,9 @@ use self::vault::Vault;
 
 pub(crate) use self::account::{account_url, seal_binding};
 pub(crate) use self::http::check_authorities;
-pub(crate) use self::routers::{Acknowledgements, challenge_id};
-pub(crate) use self::vault::open_key;
+pub use self::routers::Acknowledgements;
+pub(crate) use self::routers::challenge_id;
+pub use self::vault::open_key;
 
 /// How often expiry and retries are checked, beside after each change.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use controller_core::{NodeId, State};
 use proto::v1;
 
 /// The node's plan, if it differs from the one that it was `told` last.
-pub(super) fn next(told: &mut v1::FloatingPlan, state: &State, node: &NodeId) -> Option<v1::FloatingPlan> {
+pub fn next(told: &mut v1::FloatingPlan, state: &State, node: &NodeId) -> Option<v1::FloatingPlan> {
     let plan = plan(state, node).unwrap_or_default();
     (plan != *told).then(|| {
         told.clone_from(&plan);

@@ -11,7 +11,7 @@ use crate::certificates::{challenge_id, open_key};
 
 /// What one agent was told last.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub struct Told {
     /// The State's routing version, if the node was a router.
     version: Option<u64>,
     /// Of the message; `None` while it had no routes.
@@ -20,7 +20,7 @@ pub(super) struct Told {
 
 impl Told {
     /// All that the node is to serve, if that has changed.
-    pub(super) fn next(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::Routing> {
+    pub fn next(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::Routing> {
         let version = state.is_router(node).then(|| state.routing_version());
         if std::mem::replace(&mut self.version, version) == version {
             return None;

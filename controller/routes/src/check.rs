@@ -17,7 +17,7 @@ const MAX_CLUSTER_ROUTES: usize = 5_000;
 
 /// Refuses routes of `spec` that could not be served. `live` is the cluster as it is, and `planned` has the secrets, configs
 /// and other services that it will have. What was wrong before does not stand in the way of another change.
-pub(super) fn check(ca: &Ca, live: &State, planned: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
+pub fn check(ca: &Ca, live: &State, planned: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     let before = live.service_by_name(&spec.name).map_or(&[][..], |service| &service.spec.routes);
     let newest = |state: &State, kind, name: &str| state.file_by_name(kind, name).map(|file| file.newest());
     for route in &spec.routes {
@@ -130,7 +130,7 @@ fn outdated_router(state: &State, route: &Route) -> Option<String> {
 }
 
 /// Why requests of a route fail; empty if no reason is known.
-pub(super) fn target_error(ca: &Ca, state: &State, share: &Share<'_>) -> String {
+pub(crate) fn target_error(ca: &Ca, state: &State, share: &Share<'_>) -> String {
     let route = share.route;
     let closed = || {
         let port = route.port.filter(|_| !route.options.maintenance)?;
@@ -148,7 +148,7 @@ pub(super) fn target_error(ca: &Ca, state: &State, share: &Share<'_>) -> String 
 }
 
 /// A warning for a service that has labels for Traefik and no route, in a cluster without Traefik.
-pub(super) fn label_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+pub fn label_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
     let is_traefik = |spec: &ServiceSpec| {
         let container = &spec.container;
         traefik::is_traefik(&spec.name, &container.image, container.command.iter().chain(&container.env))

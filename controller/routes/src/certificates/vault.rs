@@ -34,7 +34,7 @@ fn purpose(host: &str) -> String {
 }
 
 /// The private key of a host's certificate, in PEM.
-pub(crate) fn open_key(ca: &Ca, host: &str, key: &Sealed) -> Option<Vec<u8>> {
+pub fn open_key(ca: &Ca, host: &str, key: &Sealed) -> Option<Vec<u8>> {
     ca.unseal(&purpose(host), &key.0)
 }
 

@@ -16,10 +16,9 @@ use proto::v1::failover_report::Role;
 use proto::v1::failover_server::Failover;
 use proto::v1::floating_addresses_server::FloatingAddresses;
 use proto::{Reply, v1};
-use tonic::service::Routes;
 use tonic::{Request, Response};
 
-use crate::context::Context;
+use crate::Context;
 
 /// An older report is not shown to users.
 const MAX_SHOWN_AGE: Duration = Duration::from_secs(3);
@@ -33,20 +32,6 @@ const MAX_REPORT: usize = 8 << 10;
 pub(crate) struct FloatingApi {
     context: Context,
     reports: Arc<Mutex<BTreeMap<NodeId, (Instant, v1::FailoverReport)>>>,
-}
-
-impl FloatingApi {
-    /// Adds both services to `routes`.
-    pub(crate) fn add_to(routes: Routes, context: Context) -> Routes {
-        let api = Self { context, reports: Arc::default() };
-        proto::routes(
-            routes,
-            [
-                v1::floating_addresses_server::service(api.clone()),
-                v1::failover_server::service(api).max_decoding_message_size(MAX_REPORT),
-            ],
-        )
-    }
 }
 
 #[tonic::async_trait]
@@ -119,4 +104,12 @@ impl Failover for FloatingApi {
             same_host: state.controllers().count() == 1 && node.is_some_and(|node| node.is_manager),
         }))
     }
+}
+
+pub(crate) fn services(context: &Context) -> [proto::Service; 2] {
+    let api = FloatingApi { context: context.clone(), reports: Arc::default() };
+    [
+        v1::floating_addresses_server::service(api.clone()),
+        v1::failover_server::service(api).max_decoding_message_size(MAX_REPORT),
+    ]
 }

@@ -20,25 +20,12 @@ use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use crate::certificates::{account_url, check_authorities, seal_binding};
-use crate::context::Context;
-
-/// Serves the Routes service.
-#[derive(Clone, Debug)]
-pub(crate) struct RoutesApi {
-    context: Context,
-}
-
-impl RoutesApi {
-    /// Serves from these parts.
-    pub(crate) fn new(context: Context) -> Self {
-        Self { context }
-    }
-}
+use crate::{Context, check};
 
 #[tonic::async_trait]
-impl Routes for RoutesApi {
+impl Routes for Context {
     async fn list_routes(&self, request: Request<v1::ListRoutesRequest>) -> Reply<v1::ListRoutesResponse> {
-        let state = self.context.store.state();
+        let state = self.store.state();
         let name = request.into_inner().service;
         let only = (!name.is_empty()).then(|| find::service(&state, &name)).transpose()?;
         let hosts = by_name(&state);
@@ -51,7 +38,7 @@ impl Routes for RoutesApi {
                     route: Some(share.route.clone().into()),
                     service: share.service.spec.name.clone(),
                     ready_tasks: u32::try_from(share.targets(&state).len()).unwrap_or(u32::MAX),
-                    target_error: super::route_check::target_error(&self.context.ca, &state, share),
+                    target_error: check::target_error(&self.ca, &state, share),
                     percent: (share.weight * 100).checked_div(total).unwrap_or(0),
                     ..hosts.get(host).map(|host| certificate(&state, host)).unwrap_or_default()
                 });
@@ -61,7 +48,7 @@ impl Routes for RoutesApi {
     }
 
     async fn get_route_settings(&self, _: Request<v1::GetRouteSettingsRequest>) -> Reply<v1::RouteSettings> {
-        Ok(Response::new(settings(&self.context)))
+        Ok(Response::new(settings(self)))
     }
 
     async fn update_route_settings(
@@ -69,16 +56,16 @@ impl Routes for RoutesApi {
         request: Request<v1::UpdateRouteSettingsRequest>,
     ) -> Reply<v1::RouteSettings> {
         let caller = Caller::of(request.extensions())?;
-        let store = &self.context.store;
+        let store = &self.store;
         let old = store.state().routing().settings.clone();
-        let new = changed(&self.context.ca, old, request.into_inner())?;
+        let new = changed(&self.ca, old, request.into_inner())?;
         let proposed = store.propose_as(&caller, Command::Routing(RoutingChange::Settings(new))).await;
         proposed.map_err(|error| match error {
             // Not a field of a service's specification, as it would be reported.
             ProposeError::Refused(Refusal::Invalid(field)) => ApiError::Field(field),
             other => other.into(),
         })?;
-        Ok(Response::new(settings(&self.context)))
+        Ok(Response::new(settings(self)))
     }
 
     async fn renew_certificates(
@@ -86,7 +73,7 @@ impl Routes for RoutesApi {
         request: Request<v1::RenewCertificatesRequest>,
     ) -> Reply<v1::RenewCertificatesResponse> {
         let caller = Caller::of(request.extensions())?;
-        let store = &self.context.store;
+        let store = &self.store;
         let hosts = to_renew(&store.state(), request.get_ref())?;
         let command = Command::Routing(RoutingChange::Renew(hosts.clone()));
         store.propose_as(&caller, command).await.map_err(ApiError::from)?;

@@ -31,11 +31,11 @@ pub(crate) fn challenge_id(challenge: &Challenge) -> u64 {
 
 /// The IDs of the challenges by node; clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Acknowledgements(Arc<Mutex<BTreeMap<NodeId, Vec<u64>>>>);
+pub struct Acknowledgements(Arc<Mutex<BTreeMap<NodeId, Vec<u64>>>>);
 
 impl Acknowledgements {
     /// Replaces what a node has acknowledged.
-    pub(crate) fn set(&self, node: NodeId, ids: &[u64]) {
+    pub fn set(&self, node: NodeId, ids: &[u64]) {
         if ids.is_empty() {
             self.0.lock().remove(&node);
         } else {

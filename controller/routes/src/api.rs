@@ -1,0 +1,4 @@
+//! The calls with which users list routes and change their settings.
+
+pub mod floating;
+pub(crate) mod route;
