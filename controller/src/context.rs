@@ -20,6 +20,7 @@ use crate::usage::Usage;
 /// What every call has at hand; clones are cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
+    pub(crate) registry: controller_registry::Context,
     pub(crate) store: Store,
     pub(crate) leader: LeaderHandle,
     pub(crate) ca: Ca,

@@ -16,9 +16,7 @@
 //! session of the same node begins, when the node leaves the cluster, when this
 //! controller stops leading, or when it stops.
 
-pub(crate) mod catalog;
 mod container;
-mod images;
 mod inbound;
 mod load;
 mod managers;

@@ -1,16 +1,12 @@
-//! What the leader does about images by itself: it applies the registry's retention rules, and rolls out the new digests
-//! of tags that services follow. `controller_core::{registry::retention, follow}` decide.
+//! Rolls out the new digests of tags that services follow, on the leader. `controller_core::follow` decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use container_spec::trust::Signer;
-use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::follow::{self, Step};
-use controller_core::registry::retention;
-use controller_core::{Command, ImageSource, Service, ServiceId, State, trust};
+use controller_core::{Command, ImageSource, Service, ServiceId, State};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -19,7 +15,6 @@ use crate::api::follow as api;
 use crate::api::follow::Update;
 use crate::context::Context;
 
-const RETENTION_INTERVAL: Duration = Duration::from_secs(5);
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// Before a digest that could not be rolled out is tried again. Its signature usually arrives a moment after it.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -33,34 +28,10 @@ pub(crate) async fn run(context: Context) {
     let mut status = context.store.status_changes();
     while status.wait_for(|status| status.leading).await.is_ok() {
         tokio::select! {
-            () = expire(&context) => {}
             () = Box::pin(follow_tags(&context)) => {}
             _ = status.wait_for(|status| !status.leading) => {}
         }
         context.follow_problems.lock().clear();
-    }
-}
-
-/// Records who has signed an image. That is nobody's change, so it is not audited.
-pub(crate) async fn record_signers(
-    context: &Context,
-    image: String,
-    signers: Vec<Signer>,
-) -> Result<(), ApiError> {
-    let change = trust::Change::Verified(image, signers);
-    context.store.propose_checked(Command::ChangeTrust { change, at: clock() }).await?;
-    Ok(())
-}
-
-async fn expire(context: &Context) {
-    loop {
-        for change in retention::expired(&context.store.state(), clock()) {
-            let command = Command::ChangeRegistry { change: Box::new(change), at: clock() };
-            if let Err(error) = context.store.propose_checked(command).await {
-                tracing::debug!(%error, "expired images were not removed yet");
-            }
-        }
-        sleep(RETENTION_INTERVAL).await;
     }
 }
 

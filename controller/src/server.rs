@@ -39,15 +39,12 @@ use crate::api::ControlApi;
 use crate::api::cluster_volume::ClusterVolumesApi;
 use crate::api::controller::ControllersApi;
 use crate::api::file::SecretsApi;
-use crate::api::registry::RegistryApi;
 use crate::api::stack::StacksApi;
 use crate::api::steer::SteerApi;
 use crate::api::swarm::SwarmApi;
-use crate::api::trust::TrustApi;
 use crate::api::user::UsersApi;
 use crate::context::Context;
 use crate::dispatch::DispatchApi;
-use crate::dispatch::catalog::CatalogApi;
 use crate::group::{self, EntryApi, NodeEntryApi, RaftApi};
 use crate::leader::LeaderHandle;
 use crate::steering::Steering;
@@ -166,7 +163,11 @@ pub async fn serve(
     let routing =
         controller_routes::Context { store: store.clone(), ca: ca.clone(), challenges: challenges.clone() };
     features.push(controller_routes::feature(&routing, acme_dns_hook));
+    let registry =
+        controller_registry::Context { store: store.clone(), ca: ca.clone(), nodes: nodes.clone() };
+    features.push(controller_registry::feature(&registry));
     let context = Context {
+        registry: registry.clone(),
         store,
         leader,
         ca,
@@ -256,9 +257,6 @@ fn routes(context: Context) -> Routes {
             v1::volume_reports_server::service(agents.clone()),
             v1::backups_server::service(crate::api::backup::BackupsApi(context.clone())),
             v1::cluster_volumes_server::service(ClusterVolumesApi(context.clone())),
-            v1::catalog_server::service(CatalogApi(context.clone())).max_decoding_message_size(REPORT_MAX),
-            v1::cluster_registry_server::service(RegistryApi(context.clone())),
-            v1::trust_server::service(TrustApi(context.clone())),
             v1::membership_server::service(agents),
             v1::controllers_server::service(ControllersApi::new(context.clone())),
             v1::controller_entry_server::service(EntryApi::new(context.clone())),

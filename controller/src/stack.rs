@@ -13,12 +13,12 @@ use controller_core::volume::survey::Survey;
 use controller_core::{
     Clock, Command, Login, ServiceId, StackContent, StackService, StackStep, State, Timestamp,
 };
+use controller_registry::login;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::context::Context;
-use crate::registry_login;
 
 /// How often to look when nothing changes: services also converge and time out by the clock.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -108,7 +108,7 @@ impl Deployer for &Context {
     fn login(&self, id: &ServiceId, wanted: &StackService) -> Result<Option<Login>, ApiError> {
         let image = &wanted.spec.container.image;
         let login = wanted.login.as_ref();
-        let auth = login.and_then(|(owner, sealed)| registry_login::open(&self.ca, owner, image, sealed));
-        auth.map(|auth| registry_login::seal(&self.ca, id, &wanted.spec, &auth)).transpose()
+        let auth = login.and_then(|(owner, sealed)| login::open(&self.ca, owner, image, sealed));
+        auth.map(|auth| login::seal(&self.ca, id, &wanted.spec, &auth)).transpose()
     }
 }

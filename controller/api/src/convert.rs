@@ -16,7 +16,6 @@ mod node;
 mod object;
 mod options;
 mod policy;
-pub mod registry;
 mod spec;
 mod stack;
 mod state;

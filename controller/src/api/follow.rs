@@ -5,10 +5,10 @@ use std::sync::Arc;
 use container_spec::image::with_digest;
 use controller_base::clock::clock;
 use controller_core::{Command, Service, ServiceSpec};
+use controller_registry::api::trust;
+use controller_registry::{login, resolve};
 
-use super::{image, trust};
 use crate::context::Context;
-use crate::registry_login;
 
 /// Stands for the user in the audit log and in a stack's revisions. No user can have this name.
 pub(crate) const USER: &str = "(follow)";
@@ -34,9 +34,10 @@ pub(crate) async fn look_up(context: &Context, service: &Arc<Service>) -> Result
     if spec.container.image.contains('@') {
         return Err("its image is pinned to a digest; name only the tag".to_owned());
     }
-    let auth = registry_login::kept(&context.ca, service, &spec.container.image);
+    let auth = login::kept(&context.ca, service, &spec.container.image);
     let known = service.template.digest.as_deref().unwrap_or_default();
-    let found = image::resolve(context, &spec, auth, known).await.map_err(|failure| failure.reason)?;
+    let found =
+        resolve::resolve(&context.registry, &spec, auth, known).await.map_err(|failure| failure.reason)?;
     let found = found.ok_or("its registry does not have the tag")?;
     spec.container.set_architectures(&found.architectures);
     Ok(Update { service: Arc::clone(service), spec, digest: found.digest })
@@ -44,9 +45,9 @@ pub(crate) async fn look_up(context: &Context, service: &Arc<Service>) -> Result
 
 pub(crate) async fn check_trust(context: &Context, update: &Update) -> Result<(), String> {
     let Update { service, spec, digest } = update;
-    let auth = registry_login::kept(&context.ca, service, &spec.container.image);
+    let auth = login::kept(&context.ca, service, &spec.container.image);
     let image = with_digest(&spec.container.image, Some(digest));
-    trust::admit(context, spec, &image, auth, Some(service))
+    trust::admit(&context.registry, spec, &image, auth, Some(service))
         .await
         .map(drop)
         .map_err(|error| error.to_string())

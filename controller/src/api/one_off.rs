@@ -15,13 +15,13 @@ use controller_base::telemetry::current_traceparent;
 use controller_ca::node_client::Destination;
 use controller_core::one_off::{self, Overrides, Place};
 use controller_core::{Command, ImageSource, Login, Service, ServiceId, ServiceSpec, State};
+use controller_registry::login;
 use proto::v1;
 use proto::v1::volumes_client::VolumesClient;
 use tokio::time::timeout;
 
 use super::data;
 use crate::context::Context;
-use crate::registry_login;
 
 /// How long a node may take to describe a volume.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -114,8 +114,8 @@ fn overrides(origin: &Service, request: &v1::ServiceSpec) -> Result<Overrides, A
 fn login(context: &Context, origin: &Service, id: &ServiceId) -> Result<Option<Login>, ApiError> {
     let image = &origin.spec.container.image;
     let sealed = origin.login_for(&origin.template);
-    let auth = sealed.and_then(|sealed| registry_login::open(&context.ca, &origin.id, image, sealed));
-    auth.map(|auth| registry_login::seal(&context.ca, id, &origin.spec, &auth)).transpose()
+    let auth = sealed.and_then(|sealed| login::open(&context.ca, &origin.id, image, sealed));
+    auth.map(|auth| login::seal(&context.ca, id, &origin.spec, &auth)).transpose()
 }
 
 /// The anonymous volumes of the origin's slot, by target. Only their node knows the targets.

@@ -6,10 +6,10 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
 use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
+use controller_registry::resolve::{self, Lookup};
 use controller_routes::check;
 use proto::v1;
 
-use super::image::{self, Lookup};
 use super::{data, one_off};
 use crate::context::Context;
 
@@ -33,8 +33,8 @@ pub(super) async fn create(
     data::locate(context, &state, &spec).await?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
-    let asked = image::Asked { service: id, wanted: &mut spec, before: None, auth: request.auth, lookup };
-    let (source, mut warnings) = image::source(context, asked).await?;
+    let asked = resolve::Asked { service: id, wanted: &mut spec, before: None, auth: request.auth, lookup };
+    let (source, mut warnings) = resolve::source(&context.registry, asked).await?;
     access::check_image(&state, caller, &spec.container.image, &source)?;
     warnings.extend(port_warning(&context.store.state(), &spec));
     warnings.extend(start_first_warning(&state, &spec));
@@ -68,8 +68,8 @@ pub(super) async fn update(
         (false, true) => (request.auth, Lookup::Again),
         (false, false) => (request.auth, Lookup::New),
     };
-    let asked = image::Asked { service: id, wanted: &mut spec, before: Some(&before), auth, lookup };
-    let (source, mut warnings) = image::source(context, asked).await?;
+    let asked = resolve::Asked { service: id, wanted: &mut spec, before: Some(&before), auth, lookup };
+    let (source, mut warnings) = resolve::source(&context.registry, asked).await?;
     if spec.container.image != before.spec.container.image {
         access::check_image(&state, caller, &spec.container.image, &source)?;
     }

@@ -10,6 +10,7 @@ use controller_base::telemetry::current_traceparent;
 use controller_consensus::store::ProposeError;
 use controller_core::forecast::{Forecast, Move, forecast};
 use controller_core::{Availability, Command, ServiceId, State, TaskId, explain, schedule};
+use controller_registry::api::trust;
 use proto::v1::plan_service_request::Change;
 use proto::v1::steer_server::Steer;
 use proto::{Reply, v1};
@@ -59,7 +60,7 @@ impl Steer for SteerApi {
             let previous = service.previous_spec.as_ref().map(|old| convert::spec_to_wire(&old.spec));
             access::check_spec(&state, &caller, previous.as_ref(), None)?;
             if let Some(previous) = &service.previous_spec {
-                super::trust::admit_rollback(&self.context, &previous.spec, previous.digest.as_deref())
+                trust::admit_rollback(&self.context.registry, &previous.spec, previous.digest.as_deref())
                     .await?;
             }
             // The specification that was checked: an older version is refused anyway, and a future one must be too.
@@ -71,7 +72,7 @@ impl Steer for SteerApi {
                 warnings = controller_core::volume::plan::keep_data(&state, &service.spec, &mut spec);
             }
             access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
-            super::trust::admit_rollback(&self.context, &spec, revision.template.digest.as_deref()).await?;
+            trust::admit_rollback(&self.context.registry, &spec, revision.template.digest.as_deref()).await?;
             // The revision that was checked, also if another change comes first.
             request.to = revision.spec_version;
             with_its_data = (!warnings.is_empty()).then(|| Command::UpdateService {

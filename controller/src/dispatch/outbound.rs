@@ -12,6 +12,7 @@ use controller_core::assign::{AssignmentDiff, AssignmentSet};
 use controller_core::fabric::fabric;
 use controller_core::peers::image_peers;
 use controller_core::{NodeId, State};
+use controller_registry::{dispatch, grant, login};
 use controller_routes::dispatch::floating;
 use controller_routes::dispatch::routing::Told;
 use proto::v1;
@@ -20,9 +21,8 @@ use tokio::sync::Mutex;
 
 use super::round::Round;
 use super::session::Sender;
-use super::{images, volumes};
+use super::volumes;
 use crate::context::Context;
-use crate::{grant, registry_login};
 
 /// The shortest pause after a turn. Changes during it become one message.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -47,7 +47,7 @@ pub(super) async fn run(
         floating: v1::FloatingPlan::default(),
         managers: None,
         sent: None,
-        images: images::Told::default(),
+        images: dispatch::Told::default(),
         routing: Told::default(),
         volumes: volumes::Told::default(),
     };
@@ -93,7 +93,7 @@ struct Chain {
     managers: Option<v1::Managers>,
     /// What the agent knows, and the State that it follows from.
     sent: Option<(AssignmentSet, State)>,
-    images: images::Told,
+    images: dispatch::Told,
     routing: Told,
     volumes: volumes::Told,
 }
@@ -129,7 +129,7 @@ impl Chain {
         let has_others = floating.is_some() || images.is_some() || volumes.is_some() || has_other_managers;
         let message = (is_news || has_others || image_settings.is_some()).then(|| {
             let mut message = convert::assignments(&diff, applies_to, id(self.count + 1));
-            registry_login::lend(&self.ca, &diff, &mut message);
+            login::lend(&self.ca, &diff, &mut message);
             file_value::lend(&self.ca, &diff, &mut message);
             grant::lend(&self.ca, &state, &diff, &mut message);
             message.image_settings = image_settings;

@@ -11,14 +11,15 @@ use controller_ca::identity::known_node;
 use controller_core::command::VolumeChange;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, NodeId, State, cluster_volume, try_apply};
+use controller_registry::grant::{self, Grant};
+use controller_registry::login;
 use proto::v1::volume_assignment::Role;
 use proto::v1::volume_reports_server::VolumeReports;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use super::DispatchApi;
-use crate::grant::{self, Grant};
-use crate::{protection, registry_login};
+use crate::protection;
 
 /// What one session has been told.
 #[derive(Default)]
@@ -71,8 +72,7 @@ fn lend(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
     for service in cluster_volume::services_mounting(state, &volume.name) {
         let template = &service.template;
         let login = service.login_for(template);
-        let auth =
-            login.and_then(|login| registry_login::open(ca, &service.id, &template.container.image, login));
+        let auth = login.and_then(|login| login::open(ca, &service.id, &template.container.image, login));
         if seen.insert(template.image()) {
             images.push(v1::MoveImage { image: template.image(), auth, grant: String::new() });
         }

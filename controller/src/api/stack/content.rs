@@ -12,6 +12,7 @@ use controller_core::{
     Command, Dependency, File, FileId, FileKind, NetworkSpec, STACK_LABEL, Service, StackContent,
     StackNetwork, StackService, State, TaskFile, is_of_stack, protection, routes, volume,
 };
+use controller_registry::resolve::{self, Lookup};
 use proto::v1;
 use proto::v1::stack_dependency::Condition;
 use tokio::task::JoinSet;
@@ -20,7 +21,6 @@ use tonic::Status;
 use super::compose;
 use super::plan::{Trial, about, foreign};
 use crate::api::follow::Update;
-use crate::api::image::{self, Lookup};
 use crate::api::{data, file};
 use crate::context::Context;
 
@@ -296,8 +296,9 @@ async fn look_up(
         before.filter(|live| live.spec.labels.get(STACK_LABEL) == service.spec.labels.get(STACK_LABEL));
     let id = before.map_or_else(|| context.ids.service(), |live| live.id);
     let lookup = if wanted.no_resolve_image { Lookup::Never } else { Lookup::Again };
-    let asked = image::Asked { service: id, wanted: &mut service.spec, before, auth: wanted.auth, lookup };
-    let (source, warnings) = image::source(&context, asked).await.map_err(about("service", name))?;
+    let asked = resolve::Asked { service: id, wanted: &mut service.spec, before, auth: wanted.auth, lookup };
+    let (source, warnings) =
+        resolve::source(&context.registry, asked).await.map_err(about("service", name))?;
     let same = before.filter(|live| live.template.container.image == *image);
     service.digest = source.digest.or_else(|| same?.template.digest.clone());
     let kept = || before?.logins.get(registry(image)).cloned();

@@ -8,9 +8,9 @@ use controller_ca::Ca;
 use controller_core::{
     Action, Difference, Mode, Order, Service, ServiceFile, ServiceSpec, StackContent, State, TaskFile,
 };
+use controller_registry::login;
 
 use crate::api::data;
-use crate::registry_login;
 
 /// The most names in one detail.
 const MAX_NAMES: usize = 8;
@@ -19,7 +19,7 @@ const MAX_NAMES: usize = 8;
 pub(super) fn differs(ca: &Ca, old: &Service, new: &Service) -> bool {
     let login = |service: &Service| {
         let sealed = service.login_for(&service.template)?;
-        registry_login::open(ca, &service.id, &service.template.container.image, sealed)
+        login::open(ca, &service.id, &service.template.container.image, sealed)
     };
     old.spec != new.spec || old.template != new.template || login(old) != login(new)
 }

@@ -16,6 +16,7 @@ use controller_core::{
     ADMIN, Action, Command, Difference, NetworkSpec, PublishedPort, Refusal, StackContent, StackNetwork,
     StackRevision, StackState, StackStep, State, Timestamp, is_of_stack, routes, try_apply,
 };
+use controller_registry::api::trust;
 use controller_routes::check;
 use proto::v1;
 use proto::v1::stack_change::To;
@@ -23,7 +24,7 @@ use tonic::Status;
 
 use super::{compose, content, describe, folders};
 use crate::api::follow::{self, Update};
-use crate::api::{backup, cluster_volume, data, trust};
+use crate::api::{backup, cluster_volume, data};
 use crate::context::Context;
 use crate::stack;
 
@@ -189,7 +190,8 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
         Goal::RollBack { number, with_volumes } => {
             let earlier = earlier(&state, &name, number)?;
             for service in &earlier.content.services {
-                let warnings = trust::admit_rollback(context, &service.spec, service.digest.as_deref()).await;
+                let warnings =
+                    trust::admit_rollback(&context.registry, &service.spec, service.digest.as_deref()).await;
                 trial.warnings.extend(warnings.map_err(about("service", &service.spec.name))?);
             }
             revision.restores = Some(earlier.number);

@@ -27,7 +27,7 @@ fn cluster() -> (State, Vec<PeerName>) {
     let mut apply = |command| drop(try_apply(&mut state, &command).unwrap());
     apply(Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at });
     let expires = at.plus(Duration::from_secs(60));
-    apply(Command::CreateToken { hash: "h".into(), role: controller_core::Role::Node, expires, at });
+    apply(Command::CreateToken { hash: "h".into(), role: controller_core::Role::Agent, expires, at });
     let nodes = ["worker", "granted", "manager"].map(|name| {
         let id = ids.node();
         apply(Command::AdmitNode { id, name: name.into(), token_hash: "h".into(), at });

@@ -22,23 +22,17 @@ use proto::{Reply, v1};
 use signatures::Signature;
 use tonic::{Request, Response, Status};
 
-use super::image;
-use crate::context::Context;
-use crate::{grant, registry_login};
+use crate::{Context, grant, login, resolve, signers};
 
 /// For one node to fetch the signatures of an image.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 const MAX_CONCURRENT_CHECKS: usize = 16;
 
-/// Serves the Trust service.
-#[derive(Clone, Debug)]
-pub(crate) struct TrustApi(pub(crate) Context);
-
 #[tonic::async_trait]
-impl Trust for TrustApi {
+impl Trust for Context {
     async fn get_trust_policy(&self, _: Request<v1::GetTrustPolicyRequest>) -> Reply<v1::TrustPolicy> {
-        Ok(Response::new(self.0.store.state().trust_policy().into()))
+        Ok(Response::new(self.store.state().trust_policy().into()))
     }
 
     async fn change_trust_policy(
@@ -48,15 +42,14 @@ impl Trust for TrustApi {
         let caller = Caller::of(request.extensions())?;
         let change = checked(request.into_inner().change).map_err(Status::invalid_argument)?;
         if matches!(change, Change::SetRule(_)) {
-            super::registry::check_agents(&self.0.store.state(), "trust rules")?;
+            super::registry::check_agents(&self.store.state(), "trust rules")?;
         }
-        self.0
-            .store
+        self.store
             .propose_as(&caller, Command::ChangeTrust { change, at: clock() })
             .await
             .map_err(ApiError::from)?;
-        let services: Vec<Arc<Service>> = self.0.store.state().services().cloned().collect();
-        let checks = futures::stream::iter(services).map(|service| violations(&self.0, service));
+        let services: Vec<Arc<Service>> = self.store.state().services().cloned().collect();
+        let checks = futures::stream::iter(services).map(|service| violations(self, service));
         let mut violations = checks.buffer_unordered(MAX_CONCURRENT_CHECKS).concat().await;
         violations.sort();
         Ok(Response::new(v1::ChangeTrustPolicyResponse { violations }))
@@ -68,11 +61,11 @@ impl Trust for TrustApi {
             .map_err(|rule| Status::invalid_argument(format!("image: {rule}")))?;
         let mut spec = ServiceSpec::default();
         spec.container.image.clone_from(&image);
-        let resolved = image::resolve(&self.0, &spec, auth.clone(), "").await;
+        let resolved = resolve::resolve(self, &spec, auth.clone(), "").await;
         let image = with_digest(&image, resolved.iter().flatten().next().map(|found| found.digest.as_str()));
         let mut shown = v1::ImageVerdict { satisfied: true, ..v1::ImageVerdict::default() };
         split(&image).2.unwrap_or_default().clone_into(&mut shown.digest);
-        if let Some(verdict) = judge(&self.0, &spec, &image, auth).await? {
+        if let Some(verdict) = judge(self, &spec, &image, auth).await? {
             shown.rule = Some(verdict.rule.into());
             shown.satisfied = verdict.is_satisfied;
             shown.findings = verdict.findings;
@@ -104,13 +97,13 @@ fn checked(asked: Option<Asked>) -> Result<Change, String> {
 
 async fn violations(context: &Context, service: Arc<Service>) -> Vec<String> {
     let image = service.template.image();
-    let auth = registry_login::kept(&context.ca, &service, &image);
+    let auth = login::kept(&context.ca, &service, &image);
     let warnings = admit(context, &service.spec, &image, auth, Some(&service)).await;
     warnings.unwrap_or_else(|error| vec![format!("service {}: {error}", service.spec.name)])
 }
 
 /// Refuses `image` for a service if it breaks a rule, unless the service had it `before`. Returns warnings.
-pub(super) async fn admit(
+pub async fn admit(
     context: &Context,
     spec: &ServiceSpec,
     image: &str,
@@ -137,14 +130,14 @@ pub(super) async fn admit(
 }
 
 /// As [`admit`], for an earlier revision of a service.
-pub(super) async fn admit_rollback(
+pub async fn admit_rollback(
     context: &Context,
     spec: &ServiceSpec,
     digest: Option<&str>,
 ) -> Result<Vec<String>, ApiError> {
     let live = context.store.state().service_by_name(&spec.name).cloned();
     let image = with_digest(&spec.container.image, digest);
-    let auth = live.as_ref().and_then(|live| registry_login::kept(&context.ca, live, &image));
+    let auth = live.as_ref().and_then(|live| login::kept(&context.ca, live, &image));
     admit(context, spec, &image, auth, live.as_deref()).await
 }
 
@@ -200,7 +193,7 @@ async fn judge(
             }
             .into());
         }
-        crate::images::record_signers(context, pinned, verified.signers.clone()).await?;
+        signers::record_signers(context, pinned, verified.signers.clone()).await?;
     }
     Ok(Some(verdict(rule, &verified.signers, verified.findings)))
 }
@@ -211,7 +204,7 @@ async fn fetch(
     request: v1::VerifyImageRequest,
 ) -> Result<Vec<Signature>, String> {
     let mut why = "no eligible node is ready".to_owned();
-    for node in image::candidates(&context.store.state(), spec).iter().take(image::NODES) {
+    for node in resolve::candidates(&context.store.state(), spec).iter().take(resolve::NODES) {
         let channel = context.nodes.channel(&Destination::of(node)).map_err(|error| error.to_string())?;
         let mut client = ImageTrustClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
         match tokio::time::timeout(FETCH_TIMEOUT, client.fetch_signatures(request.clone())).await {

@@ -15,7 +15,7 @@ const LIFETIME: Duration = Duration::from_secs(3600);
 
 /// What a grant opens.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Grant {
+pub enum Grant {
     /// The image of a task, until that ends.
     Task(TaskId),
     /// An image at other nodes, until this time.
@@ -31,7 +31,7 @@ impl Grant {
         Self::Repository(name.to_owned(), clock().plus(LIFETIME))
     }
 
-    pub(crate) fn image(reference: &str) -> Self {
+    pub fn image(reference: &str) -> Self {
         Self::Image(reference.to_owned(), clock().plus(LIFETIME))
     }
 
@@ -44,7 +44,7 @@ impl Grant {
     }
 
     /// Empty, which opens nothing, if it cannot be encrypted.
-    pub(crate) fn seal(&self, ca: &Ca) -> String {
+    pub fn seal(&self, ca: &Ca) -> String {
         ca.seal(PURPOSE, serde_json::json!(self).to_string().as_bytes()).unwrap_or_default()
     }
 
@@ -87,12 +87,12 @@ impl Grant {
 }
 
 /// Credentials for an image, if it is in the cluster's registry.
-pub(crate) fn login_for(ca: &Ca, state: &State, image: &str) -> Option<v1::RegistryAuth> {
+pub fn login_for(ca: &Ca, state: &State, image: &str) -> Option<v1::RegistryAuth> {
     Some(Grant::repository(&state.registry().repository_of(image)?).login(ca, state))
 }
 
 /// Adds grants to a message for a node. A task has a digest only if a registry has given it to its service.
-pub(crate) fn lend(ca: &Ca, state: &State, diff: &AssignmentDiff, message: &mut v1::Assignments) {
+pub fn lend(ca: &Ca, state: &State, diff: &AssignmentDiff, message: &mut v1::Assignments) {
     let tasks = diff.update.iter().zip(&mut message.update);
     for (task, told) in tasks.filter(|(task, _)| task.state <= TaskState::Preparing) {
         let grant = Grant::Task(task.task);

@@ -10,7 +10,7 @@ use controller_core::registry::{Repository, copies};
 use controller_core::{Availability, Node, State, Timestamp, images};
 use proto::v1;
 
-use crate::context::Context;
+use crate::Context;
 
 const MAX_LISTED_COPIES: usize = 10;
 /// For a node to list its images.

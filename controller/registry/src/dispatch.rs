@@ -14,7 +14,7 @@ use crate::grant::Grant;
 
 /// What one agent was told last.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub struct Told {
     sent: Option<Arc<ClusterImages>>,
     /// With the version of the trust rules.
     settings: (Arc<Settings>, u64),
@@ -23,7 +23,7 @@ pub(super) struct Told {
 
 impl Told {
     /// The registry and the trust rules, when they have changed.
-    pub(super) fn settings(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::ImageSettings> {
+    pub fn settings(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::ImageSettings> {
         let registry = state.registry();
         let settings = (Arc::clone(&registry.settings), state.trust_version());
         let has_registry = registry.version != 0;
@@ -46,7 +46,7 @@ impl Told {
     }
 
     /// All that the node is to keep: at first, and when that has changed.
-    pub(super) fn next(&mut self, images: &Arc<ClusterImages>, node: &NodeId) -> Option<v1::ClusterImages> {
+    pub fn next(&mut self, images: &Arc<ClusterImages>, node: &NodeId) -> Option<v1::ClusterImages> {
         let holds = images.holders.contains(node);
         let is_same = self.sent.replace(Arc::clone(images)).is_some_and(|sent| {
             Arc::ptr_eq(&sent, images)

@@ -17,35 +17,34 @@ use controller_core::{
 use proto::v1;
 use tokio::time::timeout;
 
-use super::trust;
-use crate::context::Context;
-use crate::{grant, registry_login};
+use crate::api::trust;
+use crate::{Context, grant, login};
 
 /// For all of it: the person waits.
 const TIMEOUT: Duration = Duration::from_secs(6);
 /// Nodes that are tried when one cannot be asked.
-pub(super) const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 /// The first generation of controllers that keeps the architectures of images.
 const ARCHITECTURES_GENERATION: u32 = 11;
 
 /// A specification whose image is to be looked up.
 #[derive(Debug)]
-pub(super) struct Asked<'a> {
+pub struct Asked<'a> {
     /// The service it is of.
-    pub(super) service: ServiceId,
+    pub service: ServiceId,
     /// The specification. It gets the architectures of its image.
-    pub(super) wanted: &'a mut ServiceSpec,
+    pub wanted: &'a mut ServiceSpec,
     /// The service as it is, if it exists.
-    pub(super) before: Option<&'a Service>,
+    pub before: Option<&'a Service>,
     /// New credentials for the registry.
-    pub(super) auth: Option<v1::RegistryAuth>,
+    pub auth: Option<v1::RegistryAuth>,
     /// When it is looked up.
-    pub(super) lookup: Lookup,
+    pub lookup: Lookup,
 }
 
 /// When a registry is asked what an image's name stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lookup {
+pub enum Lookup {
     /// If the name is new.
     New,
     /// Also if it is the same: the person asks what it stands for by now.
@@ -56,8 +55,8 @@ pub(super) enum Lookup {
 
 /// Why an image's name has no digest.
 #[derive(Debug)]
-pub(super) struct Unresolved {
-    pub(super) reason: String,
+pub struct Unresolved {
+    pub reason: String,
     /// The registry is down, as opposed to refusing.
     is_outage: bool,
 }
@@ -73,18 +72,15 @@ impl From<String> for Unresolved {
 ///
 /// # Errors
 /// When the credentials are not for this image, it breaks a rule, or the cluster's registry does not have it.
-pub(super) async fn source(
-    context: &Context,
-    asked: Asked<'_>,
-) -> Result<(ImageSource, Vec<String>), ApiError> {
+pub async fn source(context: &Context, asked: Asked<'_>) -> Result<(ImageSource, Vec<String>), ApiError> {
     let Asked { service, wanted, before, auth, lookup } = asked;
     let state = context.store.state();
     let image = &wanted.container.image.clone();
-    let login = auth.as_ref().map(|auth| registry_login::seal(&context.ca, &service, wanted, auth));
+    let login = auth.as_ref().map(|auth| login::seal(&context.ca, &service, wanted, auth));
     let login = login.transpose()?;
     let auth = match &login {
         Some(login) => auth.filter(|_| login.secret.is_some()),
-        None => before.and_then(|before| registry_login::kept(&context.ca, before, image)),
+        None => before.and_then(|before| login::kept(&context.ca, before, image)),
     };
     let same = before.filter(|before| before.template.container.image == *image);
     let known = same.and_then(|before| before.template.digest.as_deref());
@@ -145,7 +141,7 @@ fn unresolved(image: &str, reason: &str, known: Option<&str>) -> String {
 
 /// Asks for the digest of an image, with these credentials or the node's own. `None`: there is none, and nothing to say
 /// about it.
-pub(super) async fn resolve(
+pub async fn resolve(
     context: &Context,
     wanted: &ServiceSpec,
     auth: Option<v1::RegistryAuth>,
@@ -179,7 +175,7 @@ pub(super) async fn resolve(
 
 /// The nodes to ask: first the one that will have to fetch the image, so that credentials go no further. Only the
 /// holders of a distributed image have all its variants.
-pub(super) fn candidates(state: &State, wanted: &ServiceSpec) -> Vec<Arc<Node>> {
+pub(crate) fn candidates(state: &State, wanted: &ServiceSpec) -> Vec<Arc<Node>> {
     if registry(&wanted.container.image) == CLUSTER {
         return images::holders_first(state).into_iter().cloned().collect();
     }

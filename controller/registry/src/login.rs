@@ -19,7 +19,7 @@ fn purpose(service: &ServiceId, registry: &str) -> String {
 ///
 /// # Errors
 /// When they are for another registry than the image's, or too long.
-pub(crate) fn seal(
+pub fn seal(
     ca: &Ca,
     service: &ServiceId,
     wanted: &ServiceSpec,
@@ -45,12 +45,7 @@ pub(crate) fn seal(
 }
 
 /// The credentials as they came; `None` when another authority encrypted them.
-pub(crate) fn open(
-    ca: &Ca,
-    service: &ServiceId,
-    image: &str,
-    Sealed(sealed): &Sealed,
-) -> Option<v1::RegistryAuth> {
+pub fn open(ca: &Ca, service: &ServiceId, image: &str, Sealed(sealed): &Sealed) -> Option<v1::RegistryAuth> {
     let registry = spec::registry(image).to_owned();
     let plain = ca.unseal(&purpose(service, &registry), sealed);
     let parts = plain.and_then(|plain| serde_json::from_slice::<[String; 3]>(&plain).ok());
@@ -62,12 +57,12 @@ pub(crate) fn open(
 }
 
 /// The credentials that a service has for the registry of an image.
-pub(crate) fn kept(ca: &Ca, service: &Service, image: &str) -> Option<v1::RegistryAuth> {
+pub fn kept(ca: &Ca, service: &Service, image: &str) -> Option<v1::RegistryAuth> {
     open(ca, &service.id, image, service.logins.get(spec::registry(image))?)
 }
 
 /// Adds to a message for a node what its tasks need to fetch their images.
-pub(crate) fn lend(ca: &Ca, diff: &AssignmentDiff, message: &mut v1::Assignments) {
+pub fn lend(ca: &Ca, diff: &AssignmentDiff, message: &mut v1::Assignments) {
     let auth = |task: &Assignment| open(ca, &task.service, &task.spec.container.image, task.login.as_ref()?);
     for (task, told) in diff.update.iter().zip(&mut message.update) {
         told.auth = auth(task);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use container_spec::image::{is_digest, pinned};
-use controller_api::convert::{self, registry};
+use controller_api::convert;
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_ca::hash_secret;
@@ -16,7 +16,7 @@ use proto::v1::catalog_server::Catalog;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
+use crate::Context;
 use crate::grant::Grant;
 
 /// Nodes beyond the needed copies that an upload may go to when others fail.
@@ -24,11 +24,7 @@ const SPARE_TARGETS: usize = 2;
 /// Of the manifests that share a blob, those whose holders are named.
 const MAX_MANIFESTS_PER_BLOB: usize = 64;
 
-/// Serves the Catalog service.
-#[derive(Clone, Debug)]
-pub(crate) struct CatalogApi(pub(crate) Context);
-
-impl CatalogApi {
+impl Context {
     /// Returns the token, or `None` for a grant.
     fn authorise<'a>(
         &self,
@@ -38,7 +34,7 @@ impl CatalogApi {
         access: Access,
     ) -> Result<Option<&'a Token>, Status> {
         let Some(token) = state.registry_token(&hash_secret(password), clock()) else {
-            return match Grant::open(&self.0.ca, password) {
+            return match Grant::open(&self.ca, password) {
                 Some(grant) if access == Access::Pull && grant.opens(state, repository) => Ok(None),
                 _ => Err(Status::unauthenticated(
                     "the token is unknown, revoked or expired (ctl registry token create)",
@@ -69,28 +65,29 @@ impl CatalogApi {
         access: Access,
         edit: Edit,
     ) -> Result<(), Status> {
-        self.authorise(&self.0.store.state(), password, &repository, access)?;
+        self.authorise(&self.store.state(), password, &repository, access)?;
         Ok(self.change(Change::Edit { repository, edit, token: Some(hash_secret(password)) }).await?)
     }
 
     async fn change(&self, change: Change) -> Result<(), ApiError> {
-        self.0
-            .store
-            .propose_checked(Command::ChangeRegistry { change: Box::new(change), at: clock() })
-            .await?;
+        self.store.propose_checked(Command::ChangeRegistry { change: Box::new(change), at: clock() }).await?;
         Ok(())
     }
 }
 
 #[tonic::async_trait]
-impl Catalog for CatalogApi {
+impl Catalog for Context {
     async fn lookup(&self, request: Request<v1::LookupRequest>) -> Reply<v1::LookupResponse> {
-        known_node(&self.0.store, request.extensions())?;
+        known_node(&self.store, request.extensions())?;
         let request = request.into_inner();
-        let state = self.0.store.state();
+        let state = self.store.state();
         let name = &request.repository;
-        let token =
-            self.authorise(&state, &request.password, name, registry::registry_access(request.access()))?;
+        let token = self.authorise(
+            &state,
+            &request.password,
+            name,
+            crate::convert::registry_access(request.access()),
+        )?;
         let allows = |name: &str, access| token.is_some_and(|token| token.allows(name, access));
         let registry = state.registry();
         let mut response =
@@ -119,7 +116,7 @@ impl Catalog for CatalogApi {
         &self,
         request: Request<v1::CommitManifestRequest>,
     ) -> Reply<v1::CommitManifestResponse> {
-        known_node(&self.0.store, request.extensions())?;
+        known_node(&self.store, request.extensions())?;
         let request = request.into_inner();
         let stored = request.manifest.unwrap_or_default();
         let manifest = Manifest {
@@ -144,7 +141,7 @@ impl Catalog for CatalogApi {
         &self,
         request: Request<v1::DeleteManifestRequest>,
     ) -> Reply<v1::DeleteManifestResponse> {
-        known_node(&self.0.store, request.extensions())?;
+        known_node(&self.store, request.extensions())?;
         let v1::DeleteManifestRequest { password, repository, reference } = request.into_inner();
         let edit = if is_digest(&reference) { Edit::Remove(reference) } else { Edit::Untag(reference) };
         self.edit(&password, repository, Access::Delete, edit).await?;
@@ -152,9 +149,9 @@ impl Catalog for CatalogApi {
     }
 
     async fn sync_copies(&self, request: Request<v1::SyncCopiesRequest>) -> Reply<v1::SyncCopiesResponse> {
-        let id = known_node(&self.0.store, request.extensions())?;
+        let id = known_node(&self.store, request.extensions())?;
         let request = request.into_inner();
-        let state = self.0.store.state();
+        let state = self.store.state();
         let has_no_part = || !request.has_copies && copies::pool(&state).iter().all(|node| node.id != id);
         if request.known_version != 0 && (request.known_version == copies::version(&state) || has_no_part()) {
             return Ok(Response::new(v1::SyncCopiesResponse {
@@ -167,11 +164,11 @@ impl Catalog for CatalogApi {
         {
             self.change(change).await?;
         }
-        let state = self.0.store.state();
+        let state = self.store.state();
         let copies::Duties { held, fetch } = copies::duties(&state, &id);
         let granted = |key: String| {
             let grant = Grant::repository(key.split('@').next().unwrap_or_default());
-            (key, grant.seal(&self.0.ca))
+            (key, grant.seal(&self.ca))
         };
         let fetch = fetch.into_iter().map(granted).collect();
         Ok(Response::new(v1::SyncCopiesResponse { version: copies::version(&state), held, fetch }))
@@ -181,11 +178,11 @@ impl Catalog for CatalogApi {
         &self,
         request: Request<v1::ResolveGrantRequest>,
     ) -> Reply<v1::ResolveGrantResponse> {
-        known_node(&self.0.store, request.extensions())?;
+        known_node(&self.store, request.extensions())?;
         let request = request.into_inner();
-        let state = self.0.store.state();
+        let state = self.store.state();
         let image =
-            Grant::open(&self.0.ca, &request.grant).and_then(|grant| pinned(&grant.shared_image(&state)?));
+            Grant::open(&self.ca, &request.grant).and_then(|grant| pinned(&grant.shared_image(&state)?));
         let image =
             image.ok_or_else(|| Status::unauthenticated("the grant is invalid, or its task has ended"))?;
         let digest = image.rsplit('@').next().unwrap_or_default();

@@ -14,19 +14,14 @@ use proto::v1::cluster_registry_server::ClusterRegistry;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
+use crate::{Context, convert};
 
 /// Lets secret scanners recognise a token.
 const TOKEN_PREFIX: &str = "rsreg_";
 
-/// Serves the ClusterRegistry service.
-#[derive(Clone, Debug)]
-pub(crate) struct RegistryApi(pub(crate) Context);
-
-impl RegistryApi {
-    async fn change(&self, caller: &Caller, change: Change) -> Result<(), ApiError> {
-        self.0
-            .store
+impl Context {
+    async fn change_registry(&self, caller: &Caller, change: Change) -> Result<(), ApiError> {
+        self.store
             .propose_as(caller, Command::ChangeRegistry { change: Box::new(change), at: clock() })
             .await?;
         Ok(())
@@ -34,15 +29,15 @@ impl RegistryApi {
 }
 
 #[tonic::async_trait]
-impl ClusterRegistry for RegistryApi {
+impl ClusterRegistry for Context {
     async fn get_registry(&self, _: Request<v1::GetRegistryRequest>) -> Reply<v1::RegistrySettings> {
-        Ok(Response::new(shown(&self.0.store.state().registry().settings)))
+        Ok(Response::new(shown(&self.store.state().registry().settings)))
     }
 
     async fn set_registry(&self, request: Request<v1::RegistrySettings>) -> Reply<v1::RegistrySettings> {
         let caller = Caller::of(request.extensions())?;
         let asked = request.into_inner();
-        let state = self.0.store.state();
+        let state = self.store.state();
         let host = asked.host.to_ascii_lowercase().trim_end_matches(":443").to_owned();
         let tls = match asked.certificate_secret {
             certificate if !certificate.is_empty() => Tls::Secret { certificate, key: asked.key_secret },
@@ -55,7 +50,7 @@ impl ClusterRegistry for RegistryApi {
             check_agents(&state, "the registry")?;
         }
         let response = v1::RegistrySettings { warnings: warnings(&state, &settings), ..shown(&settings) };
-        self.change(&caller, Change::Configure(settings)).await?;
+        self.change_registry(&caller, Change::Configure(settings)).await?;
         Ok(Response::new(response))
     }
 
@@ -64,7 +59,7 @@ impl ClusterRegistry for RegistryApi {
         _: Request<v1::ListRepositoriesRequest>,
     ) -> Reply<v1::ListRepositoriesResponse> {
         Ok(Response::new(v1::ListRepositoriesResponse {
-            repositories: list::repositories(&self.0.store.state()),
+            repositories: list::repositories(&self.store.state()),
         }))
     }
 
@@ -72,7 +67,7 @@ impl ClusterRegistry for RegistryApi {
         &self,
         request: Request<v1::ListRegistryImagesRequest>,
     ) -> Reply<v1::ListRegistryImagesResponse> {
-        let state = self.0.store.state();
+        let state = self.store.state();
         let v1::ListRegistryImagesRequest { repository, untagged } = request.get_ref();
         let images = list::images(&state, without_host(&state, repository), *untagged)?;
         Ok(Response::new(v1::ListRegistryImagesResponse { images }))
@@ -84,7 +79,7 @@ impl ClusterRegistry for RegistryApi {
     ) -> Reply<v1::RemoveRegistryImageResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::RemoveRegistryImageRequest { image, all } = request.get_ref();
-        let (repository, tag, digest) = split(without_host(&self.0.store.state(), image));
+        let (repository, tag, digest) = split(without_host(&self.store.state(), image));
         let edit = match (digest.or(tag), all) {
             (Some(reference), false) => Edit::Remove(reference.to_owned()),
             (None, true) => Edit::RemoveAll,
@@ -94,7 +89,8 @@ impl ClusterRegistry for RegistryApi {
                 ));
             }
         };
-        self.change(&caller, Change::Edit { repository: repository.to_owned(), edit, token: None }).await?;
+        self.change_registry(&caller, Change::Edit { repository: repository.to_owned(), edit, token: None })
+            .await?;
         Ok(Response::new(v1::RemoveRegistryImageResponse {}))
     }
 
@@ -102,7 +98,7 @@ impl ClusterRegistry for RegistryApi {
         &self,
         request: Request<v1::ListLastCopiesRequest>,
     ) -> Reply<v1::ListLastCopiesResponse> {
-        Ok(Response::new(list::last_copies(&self.0, &request.get_ref().node).await?))
+        Ok(Response::new(list::last_copies(self, &request.get_ref().node).await?))
     }
 
     async fn create_registry_token(
@@ -111,7 +107,7 @@ impl ClusterRegistry for RegistryApi {
     ) -> Reply<v1::CreateRegistryTokenResponse> {
         let caller = Caller::of(request.extensions())?;
         let asked = request.into_inner();
-        let state = self.0.store.state();
+        let state = self.store.state();
         let user = match asked.user.as_str() {
             "" => caller.id().to_owned(),
             ADMIN => ADMIN.to_owned(),
@@ -128,12 +124,12 @@ impl ClusterRegistry for RegistryApi {
                 .iter()
                 .map(|scope| namespace(scope, &state.registry().settings.host).to_owned())
                 .collect(),
-            access: controller_api::convert::registry::registry_access(asked.access()),
+            access: convert::registry_access(asked.access()),
             expires: (asked.expires_at_ms != 0).then_some(Timestamp(asked.expires_at_ms)),
             name: asked.name,
         };
-        let secret = format!("{TOKEN_PREFIX}{}", self.0.ca.make_token().map_err(ApiError::from)?.secret());
-        self.change(&caller, Change::CreateToken(hash_secret(&secret), token)).await?;
+        let secret = format!("{TOKEN_PREFIX}{}", self.ca.make_token().map_err(ApiError::from)?.secret());
+        self.change_registry(&caller, Change::CreateToken(hash_secret(&secret), token)).await?;
         Ok(Response::new(v1::CreateRegistryTokenResponse { secret }))
     }
 
@@ -142,10 +138,9 @@ impl ClusterRegistry for RegistryApi {
         request: Request<v1::ListRegistryTokensRequest>,
     ) -> Reply<v1::ListRegistryTokensResponse> {
         let caller = Caller::of(request.extensions())?;
-        let state = self.0.store.state();
-        let mut tokens: Vec<_> = tokens_of(&state, &caller)
-            .filter_map(|token| controller_api::convert::registry::registry_token(&state, token))
-            .collect();
+        let state = self.store.state();
+        let mut tokens: Vec<_> =
+            tokens_of(&state, &caller).filter_map(|token| convert::registry_token(&state, token)).collect();
         tokens.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListRegistryTokensResponse { tokens }))
     }
@@ -156,10 +151,10 @@ impl ClusterRegistry for RegistryApi {
     ) -> Reply<v1::RevokeRegistryTokenResponse> {
         let caller = Caller::of(request.extensions())?;
         let name = request.into_inner().name;
-        if !tokens_of(&self.0.store.state(), &caller).any(|token| token.name == name) {
+        if !tokens_of(&self.store.state(), &caller).any(|token| token.name == name) {
             return Err(ApiError::not_found("registry token", &name).into());
         }
-        self.change(&caller, Change::RevokeToken(name)).await?;
+        self.change_registry(&caller, Change::RevokeToken(name)).await?;
         Ok(Response::new(v1::RevokeRegistryTokenResponse {}))
     }
 }
