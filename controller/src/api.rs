@@ -2,11 +2,8 @@
 //! only hands each call to the resource it is about; authorisation happened
 //! before (`server/access.rs`), conversion and errors have modules of their own.
 
-pub(crate) mod backup;
 mod cluster;
-pub(crate) mod cluster_volume;
 pub(crate) mod controller;
-mod data;
 mod event;
 pub(crate) mod file;
 pub(crate) mod follow;

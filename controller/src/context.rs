@@ -20,6 +20,7 @@ use crate::usage::Usage;
 /// What every call has at hand; clones are cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
+    pub(crate) volumes: controller_volumes::Context,
     pub(crate) registry: controller_registry::Context,
     pub(crate) store: Store,
     pub(crate) leader: LeaderHandle,
@@ -34,8 +35,6 @@ pub(crate) struct Context {
     pub(crate) events: Events,
     pub(crate) receiver_errors: ReceiverErrors,
     pub(crate) follow_problems: crate::images::FollowProblems,
-    /// Held while nodes are kept in step for a backup, or passwords change.
-    pub(crate) backup_lock: Arc<tokio::sync::Mutex<()>>,
     pub(crate) usage: Usage,
     pub(crate) steering: Steering,
     pub(crate) closing: Closing,

@@ -25,7 +25,6 @@ mod reach;
 mod registry;
 mod round;
 pub mod session;
-mod volumes;
 
 use std::sync::Arc;
 

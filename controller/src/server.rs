@@ -36,7 +36,6 @@ use self::dashboard::LoginApi;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
 use crate::api::ControlApi;
-use crate::api::cluster_volume::ClusterVolumesApi;
 use crate::api::controller::ControllersApi;
 use crate::api::file::SecretsApi;
 use crate::api::stack::StacksApi;
@@ -166,7 +165,16 @@ pub async fn serve(
     let registry =
         controller_registry::Context { store: store.clone(), ca: ca.clone(), nodes: nodes.clone() };
     features.push(controller_registry::feature(&registry));
+    let volumes = controller_volumes::Context {
+        store: store.clone(),
+        ca: ca.clone(),
+        ids: ids.clone(),
+        nodes: nodes.clone(),
+        backup_lock: Arc::default(),
+    };
+    features.push(controller_volumes::feature(&volumes));
     let context = Context {
+        volumes: volumes.clone(),
         registry: registry.clone(),
         store,
         leader,
@@ -181,7 +189,7 @@ pub async fn serve(
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
         follow_problems: Arc::default(),
-        backup_lock: Arc::default(),
+
         usage: Usage::open(&history_dir.join("usage")),
         steering: Steering::new(),
         closing: closing.clone(),
@@ -194,7 +202,6 @@ pub async fn serve(
     let underlay = Box::pin(crate::underlay::run(context.clone()));
     let steering = Box::pin(crate::steering::run(context.clone()));
     let images = Box::pin(crate::images::run(context.clone()));
-    let backups = Box::pin(crate::protection::run(context.clone()));
     let usage = crate::usage::run(context.clone());
     let metrics = crate::prometheus::serve(metrics, context.clone());
     let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
@@ -225,7 +232,6 @@ pub async fn serve(
         () = underlay => {}
         () = steering => {}
         () = images => {}
-        () = backups => {}
         () = usage => {}
         () = metrics => {}
         () = dashboard => {}
@@ -254,9 +260,6 @@ fn routes(context: Context) -> Routes {
             v1::stacks_server::service(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX),
             v1::dispatch_server::service(agents.clone()).max_decoding_message_size(REPORT_MAX),
             v1::load_server::service(agents.clone()),
-            v1::volume_reports_server::service(agents.clone()),
-            v1::backups_server::service(crate::api::backup::BackupsApi(context.clone())),
-            v1::cluster_volumes_server::service(ClusterVolumesApi(context.clone())),
             v1::membership_server::service(agents),
             v1::controllers_server::service(ControllersApi::new(context.clone())),
             v1::controller_entry_server::service(EntryApi::new(context.clone())),

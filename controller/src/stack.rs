@@ -7,9 +7,7 @@ use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_base::pace;
 use controller_consensus::store::settled;
-use controller_core::command::VolumeChange;
 use controller_core::rollout::step::{self, Deployer};
-use controller_core::volume::survey::Survey;
 use controller_core::{
     Clock, Command, Login, ServiceId, StackContent, StackService, StackStep, State, Timestamp,
 };
@@ -69,20 +67,6 @@ async fn propose(context: &Context, stack: &str, command: Command) {
     if let Err(error) = context.store.propose_checked(command).await {
         tracing::info!(stack, %error, "will retry a step of a deploy");
     }
-}
-
-/// Records where a survey found a stack's data. That is the nodes' word and nobody's change, so it is not audited.
-pub(crate) async fn record_volumes(context: &Context, survey: Survey) -> Result<(), ApiError> {
-    if !survey.records.is_empty() {
-        context.store.propose_checked(Command::LocateVolumes { volumes: survey.records }).await?;
-    }
-    Ok(())
-}
-
-/// As [`record_volumes`], for a node's volume that a service declares to be a cluster volume.
-pub(crate) async fn record_cluster_volume(context: &Context, change: VolumeChange) -> Result<(), ApiError> {
-    context.store.propose_checked(Command::ChangeVolume { change: Box::new(change), at: clock() }).await?;
-    Ok(())
 }
 
 /// See [`step::make`].

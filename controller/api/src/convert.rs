@@ -5,11 +5,9 @@
 //! Only this module knows both vocabularies; nothing is decided here.
 
 mod assignment;
-pub mod cluster_volume;
 pub mod fabric;
 mod file;
 mod generic;
-pub mod inventory;
 pub mod load;
 mod network;
 mod node;
@@ -49,10 +47,10 @@ pub use self::stack::stack_volume;
 pub use self::state::availability;
 
 /// The error for one field.
-fn broken(field: impl Into<String>, rule: impl Into<String>) -> SpecError {
+pub fn broken(field: impl Into<String>, rule: impl Into<String>) -> SpecError {
     SpecError { field: field.into(), rule: rule.into() }
 }
 
-fn unknown(field: impl Into<String>, number: i32, what: &str) -> SpecError {
+pub fn unknown(field: impl Into<String>, number: i32, what: &str) -> SpecError {
     broken(field, format!("{number} is no {what} this version knows"))
 }

@@ -16,11 +16,11 @@ use controller_ca::node_client::Destination;
 use controller_core::one_off::{self, Overrides, Place};
 use controller_core::{Command, ImageSource, Login, Service, ServiceId, ServiceSpec, State};
 use controller_registry::login;
+use controller_volumes::api::data;
 use proto::v1;
 use proto::v1::volumes_client::VolumesClient;
 use tokio::time::timeout;
 
-use super::data;
 use crate::context::Context;
 
 /// How long a node may take to describe a volume.
@@ -56,7 +56,7 @@ pub(super) async fn create(
     }
     spec.container.architectures.clone_from(&origin.spec.container.architectures);
     data::check_agents(&state, &spec)?;
-    data::locate(context, &state, &spec).await?;
+    data::locate(&context.volumes, &state, &spec).await?;
     let source = ImageSource { digest: origin.template.digest.clone(), login: login(context, origin, &id)? };
     let command = Command::CreateService { id, spec, source, trace: current_traceparent(), at: clock() };
     context.store.propose_as(caller, command).await?;

@@ -8,9 +8,10 @@ use controller_base::telemetry::current_traceparent;
 use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
 use controller_registry::resolve::{self, Lookup};
 use controller_routes::check;
+use controller_volumes::api::data;
 use proto::v1;
 
-use super::{data, one_off};
+use super::one_off;
 use crate::context::Context;
 
 pub(super) async fn create(
@@ -30,7 +31,7 @@ pub(super) async fn create(
     check_namespaces(&spec, None)?;
     data::check_agents(&state, &spec)?;
     check::check(&context.ca, &state, &state, &spec)?;
-    data::locate(context, &state, &spec).await?;
+    data::locate(&context.volumes, &state, &spec).await?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
     let asked = resolve::Asked { service: id, wanted: &mut spec, before: None, auth: request.auth, lookup };
@@ -62,7 +63,7 @@ pub(super) async fn update(
     let ignored = if request.version == before.version { check_replicas(&before.spec, &spec)? } else { None };
     data::check_agents(&state, &spec)?;
     check::check(&context.ca, &state, &state, &spec)?;
-    data::locate(context, &state, &spec).await?;
+    data::locate(&context.volumes, &state, &spec).await?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
         (true, _) => (request.auth, Lookup::Never),
         (false, true) => (request.auth, Lookup::Again),

@@ -16,6 +16,8 @@ use controller_base::clock::clock;
 use controller_base::pace;
 use controller_consensus::store::ProposeError;
 use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
+use controller_volumes::api::cluster_volume;
+use controller_volumes::record;
 use proto::v1::stacks_server::Stacks;
 use proto::{Reply, Responses, v1};
 use tokio::sync::{Mutex, mpsc};
@@ -102,7 +104,7 @@ impl Stacks for StacksApi {
         let state = self.context.store.state();
         let volumes = match request.get_ref().drain.as_str() {
             "" => state.volumes().map(|volume| convert::stack_volume(&state, volume)).collect(),
-            node => super::cluster_volume::drain_forecast(&state, node)?,
+            node => cluster_volume::drain_forecast(&state, node)?,
         };
         Ok(Response::new(v1::ListStackVolumesResponse { volumes }))
     }
@@ -192,7 +194,7 @@ async fn begin(
     let revision = plan.revision.number;
     let warnings = plan.warnings.clone();
     // Where data is stays true, whatever becomes of the deploy.
-    crate::stack::record_volumes(context, std::mem::take(&mut plan.data)).await?;
+    record::record_volumes(&context.volumes, std::mem::take(&mut plan.data)).await?;
     let Some(command) = plan.into_command() else {
         return Ok(v1::ChangeStackResponse { revision: 0, warnings });
     };

@@ -21,7 +21,6 @@ use tokio::sync::Mutex;
 
 use super::round::Round;
 use super::session::Sender;
-use super::volumes;
 use crate::context::Context;
 
 /// The shortest pause after a turn. Changes during it become one message.
@@ -49,7 +48,7 @@ pub(super) async fn run(
         sent: None,
         images: dispatch::Told::default(),
         routing: Told::default(),
-        volumes: volumes::Told::default(),
+        volumes: controller_volumes::dispatch::Told::default(),
     };
     loop {
         // Room first: what is sent is what holds when the agent can take it.
@@ -95,7 +94,7 @@ struct Chain {
     sent: Option<(AssignmentSet, State)>,
     images: dispatch::Told,
     routing: Told,
-    volumes: volumes::Told,
+    volumes: controller_volumes::dispatch::Told,
 }
 
 impl Chain {

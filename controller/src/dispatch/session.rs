@@ -12,6 +12,7 @@ use controller_consensus::store::settled;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::control::{HEARTBEAT, LEASE};
 use controller_core::{Cluster, Command, NodeDescription, NodeId, State};
+use controller_volumes::{inventory, protection};
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
 use proto::{Responses, Streaming, v1};
@@ -80,7 +81,7 @@ async fn run(
     let Some(Up::Register(mut register)) = register.and_then(|request| request.message) else {
         return Err(ApiError::Protocol("the first message of a session must be Register").into());
     };
-    let inventory = register.inventory.take().map(convert::inventory::inventory);
+    let inventory = register.inventory.take().map(inventory::inventory);
     let metrics_address = register.metrics_address.parse().ok();
     let local = std::mem::take(&mut register.local_address);
     let mut description = convert::description(register, clock()).map_err(ApiError::from)?;
@@ -91,7 +92,7 @@ async fn run(
     let mut registration = sessions.register(node);
     let name = admit(context, node, description).await?;
     // Before the node is told anything that follows from stale records.
-    crate::protection::record(context, ProtectionChange::Inventory { node, inventory }).await?;
+    protection::record(&context.volumes, ProtectionChange::Inventory { node, inventory }).await?;
     context.usage.set_metrics_address(&context.store.state(), node, metrics_address);
     let lease = context.store.state().cluster().map_or(LEASE, Cluster::lease);
     let welcome = v1::Welcome {

@@ -9,10 +9,10 @@ use controller_ca::backup::{self, Saved};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::cluster_volume::ClusterVolume;
 use controller_core::{Command, apply, protection};
+use controller_volumes::protection::{IMAGES_REPOSITORY, STATE_REPOSITORY, seal, secret};
 use serde::Deserialize;
 
 use super::RecoveryError;
-use crate::protection::{IMAGES_REPOSITORY, STATE_REPOSITORY, seal, secret};
 
 const MAX_LISTED: usize = 30;
 

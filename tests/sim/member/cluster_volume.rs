@@ -29,7 +29,7 @@ impl World {
         let Some(process) = self.members[member].process.as_ref().filter(|one| one.standing.leading) else {
             return Ok(());
         };
-        let reports = controller_api::convert::cluster_volume::volume_reports(reports)
+        let reports = controller_volumes::convert::volume_reports(reports)
             .map_err(|error| Broken::new("an agent's report is understood", error))?;
         let command = Command::ChangeVolume { change: Box::new(VolumeChange::Report { node, reports }), at };
         match try_apply(&mut process.state.clone(), &command) {

@@ -1,6 +1,6 @@
 //! What the dispatcher of a controller does: one session per node, its assignments whole first, then what changed.
 
-use controller_api::convert::{self, cluster_volume};
+use controller_api::convert;
 use controller_core::assign::AssignmentSet;
 use controller_core::{Command, Input, NodeDescription, NodeId};
 use proto::v1::{Assignments, VolumeAssignments};
@@ -116,7 +116,7 @@ impl World {
         let applies_to = seat.sent.is_some().then(|| name(seat.count));
         let diff = seat.sent.get_or_insert_default().advance(&process.state, &node);
         let line = seat.line;
-        let volumes = cluster_volume::volume_assignments(&process.state, &node);
+        let volumes = controller_volumes::convert::volume_assignments(&process.state, &node);
         let volumes = (std::mem::replace(&mut seat.volumes, volumes.clone()) != volumes).then_some(volumes);
         let is_news = applies_to.is_none() || !diff.is_empty() || volumes.is_some();
         let message = is_news.then(|| Assignments {

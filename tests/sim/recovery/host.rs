@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use agent_task::volume as rules;
 use agent_task::volume::{OnDisk, Step};
-use controller_api::convert::{self, cluster_volume};
+use controller_api::convert;
 use controller_core::command::protection::{Inventory, ProtectionChange, RunningTask};
 use controller_core::command::{VolumeChange, VolumeNews, VolumeReport};
 use controller_core::object::protection::{DiskVolume, Trash};
@@ -120,7 +120,7 @@ impl Cluster {
             self.protect(ProtectionChange::Inventory { node, inventory });
         }
         self.control.take(&self.state, Input::Heartbeat { node }, self.now());
-        let assigned = cluster_volume::volume_assignments(&self.state, &node).volumes;
+        let assigned = controller_volumes::convert::volume_assignments(&self.state, &node).volumes;
         self.run_tasks(host, &assigned)?;
         for volume in &assigned {
             let report = |news| VolumeReport {

@@ -13,6 +13,7 @@ use controller_core::{
     StackNetwork, StackService, State, TaskFile, is_of_stack, protection, routes, volume,
 };
 use controller_registry::resolve::{self, Lookup};
+use controller_volumes::api::data;
 use proto::v1;
 use proto::v1::stack_dependency::Condition;
 use tokio::task::JoinSet;
@@ -20,8 +21,8 @@ use tonic::Status;
 
 use super::compose;
 use super::plan::{Trial, about, foreign};
+use crate::api::file;
 use crate::api::follow::Update;
-use crate::api::{data, file};
 use crate::context::Context;
 
 /// The most services, networks, or secrets and configs of one stack.

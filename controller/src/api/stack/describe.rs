@@ -9,8 +9,7 @@ use controller_core::{
     Action, Difference, Mode, Order, Service, ServiceFile, ServiceSpec, StackContent, State, TaskFile,
 };
 use controller_registry::login;
-
-use crate::api::data;
+use controller_volumes::api::data;
 
 /// The most names in one detail.
 const MAX_NAMES: usize = 8;

@@ -18,13 +18,14 @@ use controller_core::{
 };
 use controller_registry::api::trust;
 use controller_routes::check;
+use controller_volumes::api::{backup, cluster_volume, data};
+use controller_volumes::record;
 use proto::v1;
 use proto::v1::stack_change::To;
 use tonic::Status;
 
 use super::{compose, content, describe, folders};
 use crate::api::follow::{self, Update};
-use crate::api::{backup, cluster_volume, data};
 use crate::context::Context;
 use crate::stack;
 
@@ -144,7 +145,7 @@ pub(in crate::api) async fn plan_updates(
 ) -> Result<Option<Command>, Status> {
     let mut plan = plan_goal(context, &Caller::new(ADMIN), stack, Goal::Updates(updates)).await?;
     follow::USER.clone_into(&mut plan.revision.user);
-    stack::record_volumes(context, std::mem::take(&mut plan.data)).await?;
+    record::record_volumes(&context.volumes, std::mem::take(&mut plan.data)).await?;
     Ok(plan.into_command())
 }
 
@@ -260,7 +261,7 @@ async fn find_data(
     wanted: &mut StackContent,
 ) -> Result<Survey, ApiError> {
     let mut placed = wanted.services.iter().map(|service| service.spec.clone()).collect();
-    let mut survey = data::place(trial.context, live, trial.stack, &mut placed).await?;
+    let mut survey = data::place(&trial.context.volumes, live, trial.stack, &mut placed).await?;
     for (service, spec) in wanted.services.iter_mut().zip(placed) {
         service.spec = spec;
     }
@@ -271,10 +272,11 @@ async fn find_data(
     trial.warnings.extend(data::start_first_warning(&overridden, "x-allow-overlap: true on the service"));
 
     trial.warnings.append(&mut survey.warnings);
-    let warnings = cluster_volume::check::specs(trial.context, &trial.state, &specs, &survey.records).await?;
+    let warnings =
+        cluster_volume::check::specs(&trial.context.volumes, &trial.state, &specs, &survey.records).await?;
     trial.warnings.extend(warnings);
     let deploy = backup::plan::Deploy {
-        context: trial.context,
+        context: &trial.context.volumes,
         stack: trial.stack,
         live,
         trial: &trial.state,

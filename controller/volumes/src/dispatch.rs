@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use controller_api::convert;
-use controller_api::convert::cluster_volume::milliseconds;
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_ca::Ca;
@@ -18,24 +16,24 @@ use proto::v1::volume_reports_server::VolumeReports;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use super::DispatchApi;
-use crate::protection;
+use crate::convert::milliseconds;
+use crate::{Context, inventory, protection};
 
 /// What one session has been told.
 #[derive(Default)]
-pub(super) struct Told {
+pub struct Told {
     version: Option<u64>,
     volumes: v1::VolumeAssignments,
 }
 
 impl Told {
     /// The node's volumes, if they have changed.
-    pub(super) fn next(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::VolumeAssignments> {
+    pub fn next(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::VolumeAssignments> {
         let version = Some(state.cluster_volumes_version());
         if std::mem::replace(&mut self.version, version) == version {
             return None;
         }
-        let mut told = controller_api::convert::cluster_volume::volume_assignments(state, node);
+        let mut told = crate::convert::volume_assignments(state, node);
         told.volumes.iter_mut().for_each(|volume| lend(ca, state, volume));
         (told != self.volumes).then(|| {
             self.volumes.clone_from(&told);
@@ -80,27 +78,26 @@ fn lend(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
 }
 
 #[tonic::async_trait]
-impl VolumeReports for DispatchApi {
+impl VolumeReports for Context {
     async fn report_volumes(
         &self,
         request: Request<v1::ReportVolumesRequest>,
     ) -> Reply<v1::ReportVolumesResponse> {
-        let node = known_node(&self.context.store, request.extensions())?;
-        let reports = controller_api::convert::cluster_volume::volume_reports(request.into_inner().reports)
-            .map_err(ApiError::from)?;
+        let node = known_node(&self.store, request.extensions())?;
+        let reports = crate::convert::volume_reports(request.into_inner().reports).map_err(ApiError::from)?;
         let command =
             Command::ChangeVolume { change: Box::new(VolumeChange::Report { node, reports }), at: clock() };
         // What is no news is not written.
-        if try_apply(&mut self.context.store.state(), &command).is_ok_and(|events| !events.is_empty()) {
-            self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        if try_apply(&mut self.store.state(), &command).is_ok_and(|events| !events.is_empty()) {
+            self.store.propose_checked(command).await.map_err(ApiError::from)?;
         }
         Ok(Response::new(v1::ReportVolumesResponse {}))
     }
 
     async fn report_trash(&self, request: Request<v1::ReportTrashRequest>) -> Reply<v1::ReportTrashResponse> {
-        let node = known_node(&self.context.store, request.extensions())?;
-        let trash = convert::inventory::trash(request.into_inner());
-        protection::record(&self.context, ProtectionChange::Trash { node, trash }).await?;
+        let node = known_node(&self.store, request.extensions())?;
+        let trash = inventory::trash(request.into_inner());
+        protection::record(self, ProtectionChange::Trash { node, trash }).await?;
         Ok(Response::new(v1::ReportTrashResponse {}))
     }
 
@@ -108,12 +105,12 @@ impl VolumeReports for DispatchApi {
         &self,
         request: Request<v1::RenewVolumeLeasesRequest>,
     ) -> Reply<v1::RenewVolumeLeasesResponse> {
-        let node = known_node(&self.context.store, request.extensions())?;
+        let node = known_node(&self.store, request.extensions())?;
         // Another leader may have written a fence.
-        if !self.context.store.read().await {
+        if !self.store.read().await {
             return Err(ApiError::NotLeading.into());
         }
-        let state = self.context.store.state();
+        let state = self.store.state();
         let grant = |asked: v1::VolumeLease| {
             let lease = cluster_volume::lease(&state, &node, &asked.name, asked.id, asked.epoch)?;
             Some(v1::VolumeLease { lease_ms: milliseconds(lease), ..asked })

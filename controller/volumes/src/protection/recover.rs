@@ -11,7 +11,7 @@ use proto::v1;
 use tokio::time::{Instant, sleep};
 
 use super::{IMAGES_REPOSITORY, cluster, node, record, restore};
-use crate::context::Context;
+use crate::Context;
 
 const RETRY: Duration = Duration::from_secs(30);
 /// For a node to tell the registry of the images that it has restored.

@@ -1,7 +1,6 @@
 //! Gives a name to data that a node has: to undelete, import or rename a volume.
 
 use container_spec::mount::is_volume_name;
-use controller_api::convert::inventory;
 use controller_api::error::ApiError;
 use controller_api::find;
 use controller_ca::node_client::Destination;
@@ -14,8 +13,8 @@ use proto::v1;
 use proto::v1::volumes_client::VolumesClient;
 
 use super::check;
-use crate::context::Context;
 use crate::protection::{node, refused, restore};
+use crate::{Context, inventory};
 
 pub(super) async fn replace(
     context: &Context,
@@ -49,7 +48,7 @@ pub(super) async fn replace(
 }
 
 /// Fails unless the tasks of a volume could run on data that this node has.
-pub(in crate::api) fn check_node(state: &State, name: &str, target: &Node) -> Result<(), ApiError> {
+pub(crate) fn check_node(state: &State, name: &str, target: &Node) -> Result<(), ApiError> {
     node::check(target)?;
     if protection::is_learning(state) {
         return Err(still_learning());
@@ -77,11 +76,7 @@ pub(in crate::api) fn check_node(state: &State, name: &str, target: &Node) -> Re
 }
 
 /// A name that the cluster does not know must not come to hide some node's own volume.
-pub(in crate::api) async fn check_unclaimed(
-    context: &Context,
-    state: &State,
-    name: &str,
-) -> Result<(), ApiError> {
+pub(crate) async fn check_unclaimed(context: &Context, state: &State, name: &str) -> Result<(), ApiError> {
     if state.known_volume(name).is_some() {
         return Ok(());
     }

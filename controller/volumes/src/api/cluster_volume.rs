@@ -1,6 +1,6 @@
 //! The ClusterVolumes service. Each change is one command; the leader and the nodes carry it out afterwards.
 
-pub(super) mod check;
+pub mod check;
 mod create;
 pub(super) mod replace;
 
@@ -9,8 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use container_spec::mount::cluster::{MAX_SIZE, Options};
-use controller_api::convert;
-use controller_api::convert::cluster_volume::milliseconds;
 use controller_api::error::ApiError;
 use controller_api::find::node as find_node;
 use controller_base::caller::Caller;
@@ -24,26 +22,22 @@ use proto::v1::cluster_volumes_server::ClusterVolumes;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
-
-/// Serves the ClusterVolumes service.
-#[derive(Clone, Debug)]
-pub(crate) struct ClusterVolumesApi(pub(crate) Context);
+use crate::Context;
+use crate::convert::milliseconds;
 
 #[tonic::async_trait]
-impl ClusterVolumes for ClusterVolumesApi {
+impl ClusterVolumes for Context {
     async fn list_cluster_volumes(
         &self,
         request: Request<v1::ListClusterVolumesRequest>,
     ) -> Reply<v1::ListClusterVolumesResponse> {
-        let state = self.0.store.state();
+        let state = self.store.state();
         let groups = Groups::of(&state);
         let all = state
             .known_volumes()
             .chain(state.removed_cluster_volumes())
             .filter(|volume| request.get_ref().with_plain || !volume.is_plain);
-        let volumes =
-            all.map(|volume| convert::cluster_volume::shown(&state, &groups, volume, clock())).collect();
+        let volumes = all.map(|volume| crate::convert::shown(&state, &groups, volume, clock())).collect();
         Ok(Response::new(v1::ListClusterVolumesResponse { volumes }))
     }
 
@@ -52,14 +46,14 @@ impl ClusterVolumes for ClusterVolumesApi {
         request: Request<v1::CreateClusterVolumeRequest>,
     ) -> Reply<v1::CreateClusterVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
-        let change = create::create(&self.0, request.into_inner()).await?;
+        let change = create::create(self, request.into_inner()).await?;
         self.change(&caller, change).await?;
         Ok(Response::new(v1::CreateClusterVolumeResponse {}))
     }
 
     async fn adopt_volume(&self, request: Request<v1::AdoptVolumeRequest>) -> Reply<v1::AdoptVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
-        let change = create::adopt(&self.0, request.into_inner()).await?;
+        let change = create::adopt(self, request.into_inner()).await?;
         self.change(&caller, change).await?;
         Ok(Response::new(v1::AdoptVolumeResponse {}))
     }
@@ -68,7 +62,7 @@ impl ClusterVolumes for ClusterVolumesApi {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let name = &request.name;
-        let state = self.0.store.state();
+        let state = self.store.state();
         let group = group_of(&state, name)?;
         let to = find_node(&state, &request.to)?;
         let max_pause = (request.max_pause_ms != 0).then(|| Duration::from_millis(request.max_pause_ms));
@@ -86,7 +80,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     ) -> Reply<v1::CancelVolumeMoveResponse> {
         let caller = Caller::of(request.extensions())?;
         let name = request.into_inner().name;
-        let attempt = find(&self.0.store.state(), &name)?.moving.as_ref().map_or(0, |moving| moving.attempt);
+        let attempt = find(&self.store.state(), &name)?.moving.as_ref().map_or(0, |moving| moving.attempt);
         self.change(
             &caller,
             VolumeChange::AbortMove { name, attempt, reason: "it was cancelled".to_owned() },
@@ -102,7 +96,7 @@ impl ClusterVolumes for ClusterVolumesApi {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let name = &request.name;
-        let state = self.0.store.state();
+        let state = self.store.state();
         let from = find(&state, name)?.holder_name.clone();
         let group = group_of(&state, name)?;
         let to = (!request.to.is_empty()).then(|| find_node(&state, &request.to)).transpose()?;
@@ -128,7 +122,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     ) -> Reply<v1::ResizeClusterVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::ResizeClusterVolumeRequest { name, size_bytes } = request.into_inner();
-        let state = self.0.store.state();
+        let state = self.store.state();
         let volume = find(&state, &name)?;
         let holder = volume.holder.and_then(|holder| state.node(&holder));
         let holder = holder.ok_or_else(|| ApiError::not_found("node", &volume.holder_name))?;
@@ -137,9 +131,8 @@ impl ClusterVolumes for ClusterVolumesApi {
         }
         // The node first: if its disk has no room, the volume stays as it was.
         let grow = v1::GrowVolumeRequest { name: name.clone(), size_bytes };
-        check::ask(&self.0, holder, async |mut node| node.grow_volume(grow).await).await?;
-        let options =
-            Options { size: Some(size_bytes), ..find(&self.0.store.state(), &name)?.options.clone() };
+        check::ask(self, holder, async |mut node| node.grow_volume(grow).await).await?;
+        let options = Options { size: Some(size_bytes), ..find(&self.store.state(), &name)?.options.clone() };
         self.change(&caller, VolumeChange::Configure { name, options }).await?;
         Ok(Response::new(v1::ResizeClusterVolumeResponse {}))
     }
@@ -149,7 +142,7 @@ impl ClusterVolumes for ClusterVolumesApi {
         request: Request<v1::ReplaceVolumeRequest>,
     ) -> Reply<v1::ReplaceVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
-        self.change(&caller, replace::replace(&self.0, request.into_inner()).await?).await?;
+        self.change(&caller, replace::replace(self, request.into_inner()).await?).await?;
         Ok(Response::new(v1::ReplaceVolumeResponse {}))
     }
 
@@ -165,7 +158,7 @@ impl ClusterVolumes for ClusterVolumesApi {
     }
 }
 
-impl ClusterVolumesApi {
+impl Context {
     async fn change(&self, caller: &Caller, change: VolumeChange) -> Result<(), ApiError> {
         self.change_unless(false, caller, change).await
     }
@@ -177,14 +170,14 @@ impl ClusterVolumesApi {
         caller: &Caller,
         change: VolumeChange,
     ) -> Result<(), ApiError> {
-        if controller_core::protection::is_learning(&self.0.store.state()) {
+        if controller_core::protection::is_learning(&self.store.state()) {
             return Err(replace::still_learning());
         }
         let command = Command::ChangeVolume { change: Box::new(change), at: clock() };
         if dry_run {
-            try_apply(&mut self.0.store.state(), &command)?;
+            try_apply(&mut self.store.state(), &command)?;
         } else {
-            self.0.store.propose_as(caller, command).await?;
+            self.store.propose_as(caller, command).await?;
         }
         Ok(())
     }
@@ -208,7 +201,7 @@ fn group_of<'a>(state: &'a State, name: &str) -> Result<Group<'a>, Status> {
 }
 
 /// The data of a node that services use, and what a drain would do with it.
-pub(super) fn drain_forecast(state: &State, node: &str) -> Result<Vec<v1::StackVolume>, ApiError> {
+pub fn drain_forecast(state: &State, node: &str) -> Result<Vec<v1::StackVolume>, ApiError> {
     let node = find_node(state, node)?;
     let mut taken: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut volumes = Vec::new();

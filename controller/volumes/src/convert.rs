@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use container_spec::mount::cluster::{Backup, Retention};
-use controller_core::cluster_volume::{self, Role, group::Groups, owner, problems::problems, remedy};
+use controller_api::convert;
+use controller_core::cluster_volume::group::Groups;
+use controller_core::cluster_volume::problems::problems;
+use controller_core::cluster_volume::{self, Role, owner, remedy};
 use controller_core::command::{VolumeNews, VolumeReport};
 use controller_core::object::cluster_volume::{ClusterVolume, MovePhase, Origin, Pending};
-use controller_core::{NodeId, SpecError, State, Timestamp, protection, volume::users};
+use controller_core::volume::users;
+use controller_core::{NodeId, SpecError, State, Timestamp, protection};
 use proto::v1::volume_report::Kind;
 use proto::v1::{self, volume_assignment};
 
@@ -244,7 +248,7 @@ pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport
             || report.repository.len() > MAX_REPOSITORY_BYTES
     };
     if reports.len() > MAX_REPORTS || reports.iter().any(is_long) {
-        return Err(super::broken(
+        return Err(convert::broken(
             "reports",
             format!(
                 "at most {MAX_REPORTS}, with names of {MAX_NAME_BYTES} bytes and repositories of {MAX_REPOSITORY_BYTES}"
@@ -253,7 +257,7 @@ pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport
     }
     let read = |report: v1::VolumeReport| {
         let kind =
-            Kind::try_from(report.kind).map_err(|_| super::unknown("reports.kind", report.kind, "kind"))?;
+            Kind::try_from(report.kind).map_err(|_| convert::unknown("reports.kind", report.kind, "kind"))?;
         let v1::VolumeReport {
             name,
             id,

@@ -8,8 +8,8 @@ use controller_core::cluster_volume::{self, remedy};
 use controller_core::{Node, State, protection, try_apply};
 use proto::v1;
 
+use crate::Context;
 use crate::api::cluster_volume::replace;
-use crate::context::Context;
 use crate::protection::{choose, refused, restore};
 
 const MAX_VOLUMES: usize = 1000;

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{node, refused};
-use crate::context::Context;
+use crate::Context;
 
 /// One node's part.
 struct Call<'a> {

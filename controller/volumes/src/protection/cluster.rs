@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use controller_api::convert;
 use controller_api::error::ApiError;
 use controller_base::calendar;
 use controller_base::clock::clock;
@@ -16,7 +15,7 @@ use controller_core::{Command, NodeId, State, Timestamp, apply, images, protecti
 use proto::v1;
 
 use super::{IMAGES_REPOSITORY, STATE_REPOSITORY, node, refused, together};
-use crate::context::Context;
+use crate::Context;
 
 /// Until the first backup, so that whoever has set it up can read its warnings.
 const FIRST_DELAY: Duration = Duration::from_secs(60);
@@ -136,7 +135,7 @@ async fn save_volumes(context: &Context, errors: &mut Vec<String>) -> Vec<v1::Vo
 
 fn repository(context: &Context, state: &State, name: &str) -> Option<v1::AssignedBackup> {
     let policy = policy(state).ok()?;
-    let settings = convert::cluster_volume::repository(&policy.backup, name, policy.keep_all_until.is_some());
+    let settings = crate::convert::repository(&policy.backup, name, policy.keep_all_until.is_some());
     Some(v1::AssignedBackup { secret: super::secret(&context.ca, state, ""), ..settings })
 }
 

@@ -10,7 +10,7 @@ use proto::v1::node_backups_client::NodeBackupsClient;
 use tonic::{Code, Status};
 
 use super::refused;
-use crate::context::Context;
+use crate::Context;
 
 /// The list of a repository with years of hourly backups.
 const MAX_MESSAGE: usize = 64 << 20;

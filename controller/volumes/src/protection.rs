@@ -24,11 +24,11 @@ use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, Sealed, State, protection, try_apply};
 use proto::v1;
 
-use crate::context::Context;
+use crate::Context;
 
 /// No volume's name begins with an underscore.
-pub(crate) const STATE_REPOSITORY: &str = "_cluster";
-pub(crate) const IMAGES_REPOSITORY: &str = "_images";
+pub const STATE_REPOSITORY: &str = "_cluster";
+pub const IMAGES_REPOSITORY: &str = "_images";
 const PURPOSE: &str = "keys of the cluster's backups";
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -51,7 +51,7 @@ pub(crate) async fn run(context: Context) {
 }
 
 /// Writes what is nobody's change, if it is news and all controllers understand it.
-pub(crate) async fn record(context: &Context, change: ProtectionChange) -> Result<(), ApiError> {
+pub async fn record(context: &Context, change: ProtectionChange) -> Result<(), ApiError> {
     let mut state = context.store.state();
     let command = Command::ChangeProtection { change: Box::new(change), at: clock() };
     if state.records_disks() && !try_apply(&mut state, &command)?.is_empty() {
@@ -76,7 +76,7 @@ pub(crate) async fn audit(
     Ok(context.store.propose_checked(note).await.map(drop)?)
 }
 
-pub(crate) fn seal(ca: &Ca, secret: &[u8]) -> Result<Sealed, CaError> {
+pub fn seal(ca: &Ca, secret: &[u8]) -> Result<Sealed, CaError> {
     Ok(Sealed(ca.seal(PURPOSE, secret)?.into()))
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn for_nodes(keys: &Keys) -> v1::FileValue {
 }
 
 /// What a node needs to open a repository. An empty name means the cluster's destination.
-pub(crate) fn secret(ca: &Ca, state: &State, name: &str) -> Option<v1::FileValue> {
+pub fn secret(ca: &Ca, state: &State, name: &str) -> Option<v1::FileValue> {
     if name.is_empty() {
         return cluster_keys(ca, state).as_ref().map(for_nodes);
     }

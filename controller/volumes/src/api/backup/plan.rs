@@ -17,8 +17,8 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
 use tonic::Code;
 
+use crate::Context;
 use crate::api::cluster_volume::check;
-use crate::context::Context;
 use crate::protection::{choose, node, refused};
 
 /// From here on a freeze is announced.
@@ -51,18 +51,18 @@ async fn freeze(context: &Context, state: &State, name: &str) -> Option<String> 
 }
 
 /// A deploy, as far as backups care.
-pub(in crate::api) struct Deploy<'a> {
-    pub(in crate::api) context: &'a Context,
-    pub(in crate::api) stack: &'a str,
-    pub(in crate::api) live: &'a State,
+pub struct Deploy<'a> {
+    pub context: &'a Context,
+    pub stack: &'a str,
+    pub live: &'a State,
     /// With its new secrets.
-    pub(in crate::api) trial: &'a State,
-    pub(in crate::api) wanted: &'a StackContent,
+    pub trial: &'a State,
+    pub wanted: &'a StackContent,
 }
 
 impl Deploy<'_> {
     /// Adds each volume's policy to the plan, and answers warnings. Fails if a repository refuses its secret.
-    pub(in crate::api) async fn describe(&self, survey: &mut Survey) -> Result<Vec<String>, ApiError> {
+    pub async fn describe(&self, survey: &mut Survey) -> Result<Vec<String>, ApiError> {
         let sources = self
             .wanted
             .services

@@ -10,7 +10,7 @@ use controller_core::{Command, Node, State, protection};
 use proto::v1;
 
 use super::{choose, node, refused};
-use crate::context::Context;
+use crate::Context;
 
 /// Adds where a volume's backups are, also if it was removed, unless the caller has said so.
 pub(crate) fn complete(state: &State, origin: &mut v1::VolumeOrigin) -> Result<(), ApiError> {

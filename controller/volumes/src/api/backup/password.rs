@@ -12,7 +12,7 @@ use proto::v1;
 use tonic::Status;
 
 use super::policy;
-use crate::context::Context;
+use crate::Context;
 use crate::protection::{
     IMAGES_REPOSITORY, STATE_REPOSITORY, cluster, cluster_keys, for_nodes, node, refused, seal, secret,
 };

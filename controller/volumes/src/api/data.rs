@@ -16,7 +16,7 @@ use proto::v1::volumes_client::VolumesClient;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::context::Context;
+use crate::{Context, record};
 
 /// How long a node may take to answer; the person waits.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ fn outdated_node(state: &State) -> Option<&Node> {
 }
 
 /// Refuses a service that an agent of the cluster would run otherwise than it is meant.
-pub(super) fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
+pub fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     let is_older =
         |node: &&Arc<Node>| node.is_ready() && node.description.agent_generation < cluster_volume::GENERATION;
     let has_drivers = spec.has_volume_drivers() && state.generation() >= cluster_volume::GENERATION;
@@ -82,7 +82,7 @@ async fn survey(
 }
 
 /// As [`survey`], for a deploy: also decides which services share a node.
-pub(super) async fn place(
+pub async fn place(
     context: &Context,
     state: &State,
     stack: &str,
@@ -98,7 +98,7 @@ pub(super) async fn place(
 }
 
 /// For a change of one service of a stack by hand: finds data that it mounts and the cluster has no record of.
-pub(super) async fn locate(context: &Context, state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
+pub async fn locate(context: &Context, state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     let Some(stack) = state.stack_of(&spec.container) else {
         return super::cluster_volume::check::service(context, state, spec).await;
     };
@@ -109,7 +109,7 @@ pub(super) async fn locate(context: &Context, state: &State, spec: &ServiceSpec)
     let others =
         state.services_of_stack(&stack.name).map(|other| &other.spec).filter(|other| other.name != spec.name);
     let specs: Vec<&ServiceSpec> = others.chain([spec]).collect();
-    crate::stack::record_volumes(context, survey(context, state, &stack.name, &specs).await?).await
+    record::record_volumes(context, survey(context, state, &stack.name, &specs).await?).await
 }
 
 /// `plugins` are the drivers of those volumes that are a plugin's.
@@ -153,7 +153,7 @@ async fn find(
 }
 
 /// Whether a service asks for start-first and gets stop-first, because two of its tasks would write the same data.
-pub(super) fn overrides_start_first(state: &State, spec: &ServiceSpec, is_of_stack: bool) -> bool {
+pub fn overrides_start_first(state: &State, spec: &ServiceSpec, is_of_stack: bool) -> bool {
     let counts = |mount: &Mount| {
         let is_named_volume = mount.kind == Kind::Volume && !mount.source.is_empty();
         mount.writes_data() && (is_of_stack || is_named_volume) && !mount.source.contains(".Task.ID")
@@ -164,7 +164,7 @@ pub(super) fn overrides_start_first(state: &State, spec: &ServiceSpec, is_of_sta
 }
 
 /// The warning for services of which [`overrides_start_first`] is true; `remedy` is the key or flag that allows it.
-pub(super) fn start_first_warning(services: &[&str], remedy: &str) -> Option<String> {
+pub fn start_first_warning(services: &[&str], remedy: &str) -> Option<String> {
     (!services.is_empty()).then(|| {
         format!(
             "{}: updated stop-first instead of start-first, because two tasks would write to one volume; if the program \

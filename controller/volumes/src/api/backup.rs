@@ -1,7 +1,7 @@
 //! The Backups service. `crate::protection` does the work.
 
 mod password;
-pub(super) mod plan;
+pub mod plan;
 mod policy;
 mod restore;
 
@@ -12,33 +12,29 @@ use proto::v1::backups_server::Backups;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
+use crate::Context;
 use crate::protection::{cluster, node, refused, restore as restoring, together};
 
-/// Serves the Backups service.
-#[derive(Clone, Debug)]
-pub(crate) struct BackupsApi(pub(crate) Context);
-
 #[tonic::async_trait]
-impl Backups for BackupsApi {
+impl Backups for Context {
     async fn get_backup_policy(
         &self,
         _: Request<v1::GetBackupPolicyRequest>,
     ) -> Reply<v1::GetBackupPolicyResponse> {
-        Ok(Response::new(policy::get(&self.0.store.state())))
+        Ok(Response::new(policy::get(&self.store.state())))
     }
 
     async fn set_backup_policy(
         &self,
         request: Request<v1::SetBackupPolicyRequest>,
     ) -> Reply<v1::SetBackupPolicyResponse> {
-        policy::set(&self.0, &self.caller(&request)?, request.into_inner()).await?;
+        policy::set(self, &self.caller(&request)?, request.into_inner()).await?;
         Ok(Response::new(v1::SetBackupPolicyResponse {}))
     }
 
     async fn plan_backup(&self, request: Request<v1::BackUpRequest>) -> Reply<v1::PlanBackupResponse> {
-        let state = self.0.store.state();
-        let warnings = plan::freezes(&self.0, &state, &volumes(&state, request.get_ref())?).await;
+        let state = self.store.state();
+        let warnings = plan::freezes(self, &state, &volumes(&state, request.get_ref())?).await;
         Ok(Response::new(v1::PlanBackupResponse { warnings }))
     }
 
@@ -48,12 +44,12 @@ impl Backups for BackupsApi {
         let is_of_cluster = request == v1::BackUpRequest::default();
         let object =
             if is_of_cluster { "cluster".to_owned() } else { format!("{}{}", request.stack, request.volume) };
-        crate::protection::audit(&self.0, &caller, "back up", object).await?;
-        let _alone = self.0.backup_lock.lock().await;
-        let state = self.0.store.state();
+        crate::protection::audit(self, &caller, "back up", object).await?;
+        let _alone = self.backup_lock.lock().await;
+        let state = self.store.state();
         let backups = match is_of_cluster {
-            true => Box::pin(cluster::back_up(&self.0)).await?,
-            false => together::back_up(&self.0, &state, &volumes(&state, &request)?).await?,
+            true => Box::pin(cluster::back_up(self)).await?,
+            false => together::back_up(self, &state, &volumes(&state, &request)?).await?,
         };
         let left_out = if is_of_cluster {
             policy::unprotected(&state)
@@ -75,15 +71,15 @@ impl Backups for BackupsApi {
     }
 
     async fn search_backups(&self, request: Request<v1::VolumeOrigin>) -> Reply<v1::ListBackupsResponse> {
-        let state = self.0.store.state();
+        let state = self.store.state();
         let mut origin = request.into_inner();
         restoring::complete(&state, &mut origin)?;
-        let backups = restoring::list(&self.0, &state, node::near(&state, &origin.volume)?, &origin).await?;
+        let backups = restoring::list(self, &state, node::near(&state, &origin.volume)?, &origin).await?;
         Ok(Response::new(v1::ListBackupsResponse { backups }))
     }
 
     async fn restore(&self, request: Request<v1::RestoreRequest>) -> Reply<v1::RestoreResponse> {
-        Ok(Response::new(restore::restore(&self.0, &self.caller(&request)?, request.into_inner()).await?))
+        Ok(Response::new(restore::restore(self, &self.caller(&request)?, request.into_inner()).await?))
     }
 
     async fn change_backup_password(
@@ -91,16 +87,16 @@ impl Backups for BackupsApi {
         request: Request<v1::ChangeBackupPasswordRequest>,
     ) -> Reply<v1::ChangeBackupPasswordResponse> {
         Ok(Response::new(
-            Box::pin(password::change(&self.0, &self.caller(&request)?, request.into_inner())).await?,
+            Box::pin(password::change(self, &self.caller(&request)?, request.into_inner())).await?,
         ))
     }
 }
 
-impl BackupsApi {
+impl Context {
     /// Nodes work before anything is proposed, so a user who may change only some services is refused here.
     fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let caller = Caller::of(request.extensions())?;
-        match caller.user(&self.0.store.state()).filter(|user| !user.services.is_empty()) {
+        match caller.user(&self.store.state()).filter(|user| !user.services.is_empty()) {
             Some(user) => Err(Status::permission_denied(format!(
                 "user {} may only change services {}",
                 user.name,

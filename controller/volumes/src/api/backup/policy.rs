@@ -16,7 +16,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
 use tonic::Status;
 
-use crate::context::Context;
+use crate::Context;
 use crate::protection::{STATE_REPOSITORY, cluster, for_nodes, node, refused, seal};
 
 const MAX_SECRET_BYTES: usize = 16 << 10;

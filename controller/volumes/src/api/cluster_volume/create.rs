@@ -13,7 +13,7 @@ use controller_core::{Node, Refusal, SpecError, State};
 use proto::v1;
 
 use super::{check, find};
-use crate::context::Context;
+use crate::Context;
 
 const MAX_LABEL_BYTES: usize = 32 << 10;
 

@@ -17,13 +17,13 @@ use proto::v1::volume_data_client::VolumeDataClient;
 use tonic::{Response, Status};
 
 use crate::api::data;
-use crate::context::Context;
+use crate::{Context, record};
 
 /// A node may have to measure a large volume.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Makes a call to a node; its error names the node.
-pub(in crate::api) async fn ask<T>(
+pub(crate) async fn ask<T>(
     context: &Context,
     node: &Node,
     call: impl AsyncFnOnce(VolumeDataClient) -> Result<Response<T>, Status>,
@@ -79,7 +79,7 @@ pub(super) async fn nodes_with<'a>(context: &Context, state: &'a State, name: &s
 
 /// Checks the cluster volumes that services declare, and answers warnings. `state` has their secrets already, and `found`
 /// is where nodes have their data.
-pub(in crate::api) async fn specs(
+pub async fn specs(
     context: &Context,
     state: &State,
     specs: &[&ServiceSpec],
@@ -192,7 +192,7 @@ pub(crate) async fn service(context: &Context, state: &State, spec: &ServiceSpec
         node(context, holder, &name, &options).await?;
         let labels = mount.volume.labels.clone();
         let adopt = VolumeChange::Create { name, node: holder.id, labels, options, pending: Pending::Adopt };
-        crate::stack::record_cluster_volume(context, adopt).await?;
+        record::record_cluster_volume(context, adopt).await?;
     }
     Ok(())
 }

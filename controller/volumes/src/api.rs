@@ -1,0 +1,5 @@
+//! The calls with which users manage cluster volumes and backups.
+
+pub mod backup;
+pub mod cluster_volume;
+pub mod data;
