@@ -8,7 +8,6 @@ mod event;
 pub(crate) mod file;
 pub(crate) mod follow;
 mod log;
-mod network;
 mod node;
 pub(crate) mod observe;
 mod one_off;
@@ -23,6 +22,7 @@ pub(crate) mod user;
 mod watch;
 
 use controller_base::caller::Caller;
+use controller_overlay::api;
 use proto::v1::control_server::Control;
 use proto::{Reply, Responses, v1};
 use tonic::{Request, Response};
@@ -120,18 +120,18 @@ impl Control for ControlApi {
         request: Request<v1::CreateNetworkRequest>,
     ) -> Reply<v1::CreateNetworkResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(network::create(&self.context, &caller, request.into_inner()).await?))
+        Ok(Response::new(api::create(&self.context.overlay, &caller, request.into_inner()).await?))
     }
 
     async fn list_networks(
         &self,
         request: Request<v1::ListNetworksRequest>,
     ) -> Reply<v1::ListNetworksResponse> {
-        Ok(Response::new(network::list(&self.context, &request.into_inner())))
+        Ok(Response::new(api::list(&self.context.overlay, &request.into_inner())))
     }
 
     async fn get_network(&self, request: Request<v1::GetNetworkRequest>) -> Reply<v1::GetNetworkResponse> {
-        Ok(Response::new(network::get(&self.context, &request.into_inner())?))
+        Ok(Response::new(api::get(&self.context.overlay, &request.into_inner())?))
     }
 
     async fn remove_network(
@@ -139,7 +139,7 @@ impl Control for ControlApi {
         request: Request<v1::RemoveNetworkRequest>,
     ) -> Reply<v1::RemoveNetworkResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(network::remove(&self.context, &caller, &request.into_inner()).await?))
+        Ok(Response::new(api::remove(&self.context.overlay, &caller, &request.into_inner()).await?))
     }
 
     async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Reply<v1::ListTasksResponse> {

@@ -9,6 +9,7 @@ use controller_ca::node_client::NodeClients;
 use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_core::NetworkPools;
+use controller_overlay::node_health;
 use controller_routes::certificates::Acknowledgements;
 
 use crate::alerts::ReceiverErrors;
@@ -20,6 +21,7 @@ use crate::usage::Usage;
 /// What every call has at hand; clones are cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
+    pub(crate) overlay: controller_overlay::Context,
     pub(crate) volumes: controller_volumes::Context,
     pub(crate) registry: controller_registry::Context,
     pub(crate) store: Store,
@@ -29,7 +31,7 @@ pub(crate) struct Context {
     pub(crate) nodes: NodeClients,
     pub(crate) controllers: NodeClients,
     pub(crate) own: Own,
-    pub(crate) observations: crate::node_health::Observations,
+    pub(crate) observations: node_health::Observations,
     pub(crate) pools: Arc<NetworkPools>,
     pub(crate) challenges: Acknowledgements,
     pub(crate) events: Events,

@@ -1,5 +1,5 @@
-//! The Dispatch service: the sessions of agents; and Membership, by which their plain
-//! containers join networks of the cluster. Plumbing only: what a node is
+//! The Dispatch service: the sessions of agents.
+//! Plumbing only: what a node is
 //! to run, and what changed of it, are functions of the core.
 //!
 //! ```text
@@ -16,7 +16,6 @@
 //! session of the same node begins, when the node leaves the cluster, when this
 //! controller stops leading, or when it stops.
 
-mod container;
 mod inbound;
 mod load;
 mod managers;
@@ -30,7 +29,6 @@ use std::sync::Arc;
 
 use controller_ca::identity::known_node;
 use proto::v1::dispatch_server::Dispatch;
-use proto::v1::membership_server::Membership;
 use proto::{Reply, Responses, Streaming, v1};
 use tonic::{Request, Response};
 
@@ -60,21 +58,5 @@ impl Dispatch for DispatchApi {
         let node = known_node(&self.context.store, request.extensions())?;
         let answers = session::open(&self.context, &self.sessions, node, request)?;
         Ok(Response::new(answers))
-    }
-}
-
-#[tonic::async_trait]
-impl Membership for DispatchApi {
-    async fn join_network(&self, request: Request<v1::JoinNetworkRequest>) -> Reply<v1::JoinNetworkResponse> {
-        let node = known_node(&self.context.store, request.extensions())?;
-        Ok(Response::new(container::attach(&self.context, node, request.into_inner()).await?))
-    }
-
-    async fn leave_networks(
-        &self,
-        request: Request<v1::LeaveNetworksRequest>,
-    ) -> Reply<v1::LeaveNetworksResponse> {
-        let node = known_node(&self.context.store, request.extensions())?;
-        Ok(Response::new(container::detach(&self.context, node, request.into_inner()).await?))
     }
 }

@@ -25,7 +25,6 @@ use anyhow::{Context, anyhow};
 use clap::{CommandFactory, FromArgMatches};
 use controller::config::{Cli, Command as Begin, Config, Join, Recover, Restore};
 use controller::data_dir::{DataDir, DataDirError};
-use controller::ingress::ensure_ingress;
 use controller::join::{self, Introduction, JoinError};
 use controller::member_id::{FOUNDER, MemberId};
 use controller::recovery::{self, Recovered, RecoveryError, Source};
@@ -44,6 +43,7 @@ use controller_consensus::{
     EngineLog, LogError, OpenError, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
 };
 use controller_core::{ClusterId, Command, NetworkPools, Release, State};
+use controller_overlay::ingress::ensure_ingress;
 use futures::future::OptionFuture;
 use tokio::net::TcpListener;
 use tokio::sync::watch;

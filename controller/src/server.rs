@@ -21,6 +21,7 @@ use controller_ca::{Ca, CaError};
 use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_core::NetworkPools;
+use controller_overlay::node_health;
 use controller_routes::certificates;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use proto::v1;
@@ -151,7 +152,7 @@ pub async fn serve(
     let links = group::keep_links(store.clone(), own.clone(), controllers.clone());
     let closing = Closing(closing);
     let mut features = Vec::new();
-    let observations = crate::node_health::Observations::default();
+    let observations = node_health::Observations::default();
     let authority = controller_ca::Context {
         store: store.clone(),
         ca: ca.clone(),
@@ -173,7 +174,17 @@ pub async fn serve(
         backup_lock: Arc::default(),
     };
     features.push(controller_volumes::feature(&volumes));
+    let overlay = controller_overlay::Context {
+        store: store.clone(),
+        ids: ids.clone(),
+        pools: pools.clone(),
+        nodes: nodes.clone(),
+        own: own.clone(),
+        observations: observations.clone(),
+    };
+    features.push(controller_overlay::feature(&overlay));
     let context = Context {
+        overlay: overlay.clone(),
         volumes: volumes.clone(),
         registry: registry.clone(),
         store,
@@ -199,7 +210,6 @@ pub async fn serve(
     let events =
         crate::events::run(context.clone(), history_dir.join(format!("events-{}", context.ca.cluster_id())));
     let alerts = crate::alerts::run(context.clone());
-    let underlay = Box::pin(crate::underlay::run(context.clone()));
     let steering = Box::pin(crate::steering::run(context.clone()));
     let images = Box::pin(crate::images::run(context.clone()));
     let usage = crate::usage::run(context.clone());
@@ -229,7 +239,6 @@ pub async fn serve(
         () = members => {}
         () = events => {}
         () = alerts => {}
-        () = underlay => {}
         () = steering => {}
         () = images => {}
         () = usage => {}
@@ -260,7 +269,6 @@ fn routes(context: Context) -> Routes {
             v1::stacks_server::service(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX),
             v1::dispatch_server::service(agents.clone()).max_decoding_message_size(REPORT_MAX),
             v1::load_server::service(agents.clone()),
-            v1::membership_server::service(agents),
             v1::controllers_server::service(ControllersApi::new(context.clone())),
             v1::controller_entry_server::service(EntryApi::new(context.clone())),
             v1::raft_server::service(RaftApi::new(context.clone())).max_decoding_message_size(RAFT_MAX),

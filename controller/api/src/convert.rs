@@ -5,7 +5,6 @@
 //! Only this module knows both vocabularies; nothing is decided here.
 
 mod assignment;
-pub mod fabric;
 mod file;
 mod generic;
 pub mod load;
@@ -14,7 +13,7 @@ mod node;
 mod object;
 mod options;
 mod policy;
-mod spec;
+pub mod spec;
 mod stack;
 mod state;
 pub mod underlay;

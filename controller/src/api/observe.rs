@@ -12,6 +12,7 @@ use controller_base::clock::clock;
 use controller_consensus::store::settled;
 use controller_core::health::Replicas;
 use controller_core::{ADMIN, UserRole};
+use controller_overlay::node_health;
 use futures::StreamExt as _;
 use proto::v1::cluster_status_server::ClusterStatus;
 use proto::{Reply, Responses, v1};
@@ -72,7 +73,7 @@ impl ClusterStatus for ObserveApi {
     ) -> Reply<v1::GetNodeHealthResponse> {
         let v1::GetNodeHealthRequest { node, wait } = request.into_inner();
         let id = find::node(&self.0.store.state(), &node)?.id;
-        Ok(Response::new(crate::node_health::describe(&self.0, id, wait).await))
+        Ok(Response::new(node_health::describe(&self.0.store, &self.0.observations, id, wait).await))
     }
 
     async fn explain_addresses(

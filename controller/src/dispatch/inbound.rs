@@ -8,6 +8,7 @@ use controller_api::convert;
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::{Command, NodeDescription, NodeId, State, TaskStatus};
+use controller_overlay::node_health::Observation;
 use parking_lot::Mutex;
 use proto::v1::session_request::Message as Up;
 use proto::{Streaming, v1};
@@ -16,7 +17,6 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use crate::context::Context;
-use crate::node_health::Observation;
 
 /// The shortest time between two messages of one agent: it batches reports for
 /// 50 ms anyway, so an agent in order never waits.

@@ -139,8 +139,8 @@ impl Chain {
             message.managers = self.managers.clone().filter(|_| has_other_managers);
             message.routing = routing;
             message.peers = convert::peers(image_peers(&state, &self.node, &set, &diff.update));
-            message.fabric = (message.complete || !fabric.is_empty())
-                .then(|| controller_api::convert::fabric::fabric(&fabric));
+            message.fabric =
+                (message.complete || !fabric.is_empty()).then(|| controller_overlay::fabric::fabric(&fabric));
             if state.node(&self.node).is_some_and(|node| node.description.agent_generation < 6) {
                 drop_ports_with_address(&mut message);
             }

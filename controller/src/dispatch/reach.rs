@@ -7,10 +7,10 @@ use std::time::Duration;
 use controller_base::clock::clock;
 use controller_ca::node_client::{Destination, Ways};
 use controller_core::{Command, NodeDescription, NodeId, underlay};
+use controller_overlay::node_health::Observation;
 use parking_lot::Mutex;
 
 use crate::context::Context;
-use crate::node_health::Observation;
 
 /// Between two calls to a node that answers.
 const INTERVAL: Duration = Duration::from_secs(60);

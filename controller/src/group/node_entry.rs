@@ -5,6 +5,7 @@ use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_ca::identity::known_node;
 use controller_core::{Availability, Command, Node, NodeStatus};
+use controller_overlay::node_health;
 use proto::v1::node_entry_server::NodeEntry;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
@@ -60,7 +61,7 @@ impl NodeEntry for NodeEntryApi {
 
     async fn check_join(&self, request: Request<v1::CheckJoinRequest>) -> Reply<v1::GetNodeHealthResponse> {
         let id = known_node(&self.0.store, request.extensions())?;
-        Ok(Response::new(crate::node_health::describe(&self.0, id, true).await))
+        Ok(Response::new(node_health::describe(&self.0.store, &self.0.observations, id, true).await))
     }
 
     async fn cancel_join(&self, request: Request<v1::CancelJoinRequest>) -> Reply<v1::CancelJoinResponse> {

@@ -12,6 +12,7 @@ use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_consensus::{MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
 use controller_core::{Command, NetworkPools, NodeId, Timestamp};
+use controller_overlay::ingress;
 use proto::v1;
 use proto::v1::control_client::ControlClient;
 use tempfile::TempDir;
@@ -79,7 +80,7 @@ impl Rig {
         let mut status = store.status_changes();
         let lead = status.wait_for(|status| status.leading);
         drop(tokio::time::timeout(TIMEOUT, lead).await.unwrap().unwrap());
-        controller::ingress::ensure_ingress(&store, &SharedIds::new(3), &pools).await.unwrap();
+        ingress::ensure_ingress(&store, &SharedIds::new(3), &pools).await.unwrap();
         // The server writes the bundle before it answers, and the certificate last.
         let bundle = async {
             while !dir.path().join("admin/cert.pem").exists() {

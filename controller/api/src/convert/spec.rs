@@ -251,7 +251,7 @@ fn logging_to_wire(logging: &Logging) -> Option<v1::Logging> {
     (!is_default).then(|| v1::Logging { driver, options: options.into_iter().collect() })
 }
 
-pub(super) fn port_to_wire(port: &PublishedPort) -> v1::PublishedPort {
+pub fn port_to_wire(port: &PublishedPort) -> v1::PublishedPort {
     let protocol = match port.protocol {
         Protocol::Tcp => v1::Protocol::Tcp,
         Protocol::Udp => v1::Protocol::Udp,

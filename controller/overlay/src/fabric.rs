@@ -2,16 +2,15 @@
 
 use std::net::IpAddr;
 
+use controller_api::convert::{spec, underlay};
 use controller_core::fabric::{FabricDiff, FabricName, FabricNode, FabricService, FabricTask};
 use controller_core::{Network, NetworkAddress, PublishedPort};
 use proto::v1;
 
-use super::{network, spec};
-
 /// What an agent has to learn.
 pub fn fabric(diff: &FabricDiff) -> v1::Fabric {
     v1::Fabric {
-        underlay: diff.underlay.as_ref().map(super::underlay::to_wire),
+        underlay: diff.underlay.as_ref().map(underlay::to_wire),
         nodes: diff.nodes.iter().map(node).collect(),
         removed_nodes: texts(&diff.removed_nodes),
         networks: diff.networks.iter().map(|network| fabric_network(network)).collect(),
@@ -87,7 +86,7 @@ fn task(task: &FabricTask) -> v1::FabricTask {
         service_id: task.service.as_ref().map(ToString::to_string).unwrap_or_default(),
         slot: task.slot,
         node_id: task.node.to_string(),
-        addresses: network::addresses(&task.addresses),
+        addresses: controller_api::convert::addresses(&task.addresses),
         ready: task.ready,
         ports: ports(&task.ports),
         names: task.names.clone(),

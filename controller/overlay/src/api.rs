@@ -9,12 +9,12 @@ use controller_consensus::store::ProposeError;
 use controller_core::{Command, Network, State};
 use proto::v1;
 
-use crate::context::Context;
+use crate::Context;
 
 /// How often a range is chosen anew because somebody else got it first.
 const ATTEMPTS: usize = 5;
 
-pub(super) async fn create(
+pub async fn create(
     context: &Context,
     caller: &Caller,
     request: v1::CreateNetworkRequest,
@@ -45,7 +45,7 @@ pub(super) async fn create(
     Err(ApiError::NotLeading)
 }
 
-pub(super) fn list(context: &Context, request: &v1::ListNetworksRequest) -> v1::ListNetworksResponse {
+pub fn list(context: &Context, request: &v1::ListNetworksRequest) -> v1::ListNetworksResponse {
     let state = context.store.state();
     let shown = state.networks().filter(|network| matches(&state, network, &request.filters));
     let mut networks: Vec<_> = shown.map(|network| convert::network(&state, network)).collect();
@@ -53,16 +53,13 @@ pub(super) fn list(context: &Context, request: &v1::ListNetworksRequest) -> v1::
     v1::ListNetworksResponse { networks }
 }
 
-pub(super) fn get(
-    context: &Context,
-    request: &v1::GetNetworkRequest,
-) -> Result<v1::GetNetworkResponse, ApiError> {
+pub fn get(context: &Context, request: &v1::GetNetworkRequest) -> Result<v1::GetNetworkResponse, ApiError> {
     let state = context.store.state();
     let network = find::network(&state, &request.network)?;
     Ok(v1::GetNetworkResponse { network: Some(convert::network(&state, network)) })
 }
 
-pub(super) async fn remove(
+pub async fn remove(
     context: &Context,
     caller: &Caller,
     request: &v1::RemoveNetworkRequest,

@@ -2,19 +2,21 @@
 
 use std::net::IpAddr;
 
-use controller_api::convert::{self, fabric};
 use controller_api::error::ApiError;
-use controller_api::find;
+use controller_api::{convert, find};
+use controller_ca::identity::known_node;
 use controller_core::{Command, Event, NodeId, SpecError};
-use proto::v1;
+use proto::v1::membership_server::Membership;
+use proto::{Reply, v1};
+use tonic::{Request, Response};
 
-use crate::context::Context;
+use crate::{Context, fabric};
 
 /// The most bytes of an id or a name, and the most of either in one request.
 const MAX_NAME_LEN: usize = 253;
 const MAX_NAMES: usize = 64;
 
-pub(super) async fn attach(
+pub(crate) async fn attach(
     context: &Context,
     node: NodeId,
     request: v1::JoinNetworkRequest,
@@ -46,7 +48,7 @@ pub(super) async fn attach(
     Ok(v1::JoinNetworkResponse { network, addresses: convert::addresses(&attached.addresses) })
 }
 
-pub(super) async fn detach(
+pub(crate) async fn detach(
     context: &Context,
     node: NodeId,
     request: v1::LeaveNetworksRequest,
@@ -58,4 +60,20 @@ pub(super) async fn detach(
         context.store.propose_checked(Command::DetachContainers { node, containers, others }).await?;
     }
     Ok(v1::LeaveNetworksResponse {})
+}
+
+#[tonic::async_trait]
+impl Membership for Context {
+    async fn join_network(&self, request: Request<v1::JoinNetworkRequest>) -> Reply<v1::JoinNetworkResponse> {
+        let node = known_node(&self.store, request.extensions())?;
+        Ok(Response::new(attach(self, node, request.into_inner()).await?))
+    }
+
+    async fn leave_networks(
+        &self,
+        request: Request<v1::LeaveNetworksRequest>,
+    ) -> Reply<v1::LeaveNetworksResponse> {
+        let node = known_node(&self.store, request.extensions())?;
+        Ok(Response::new(detach(self, node, request.into_inner()).await?))
+    }
 }

@@ -11,7 +11,7 @@ use proto::v1::AnnounceControllersRequest;
 use proto::v1::node_link_client::NodeLinkClient;
 use tokio::time::{sleep, timeout};
 
-use crate::context::Context;
+use crate::Context;
 
 const SWITCH_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(3);

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use controller_api::{convert, finding};
 use controller_base::clock::clock;
+use controller_consensus::store::Store;
 use controller_core::underlay::{self, NodeHealth};
 use controller_core::{NodeId, State, health};
 use parking_lot::Mutex;
 use proto::v1::{self, node_path};
 use tokio::time::{Instant, sleep};
-
-use crate::context::Context;
 
 /// An agent gives a new path up after about 12 s.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -21,10 +20,10 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// Of one session.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Observation {
-    pub(crate) report: Option<v1::NodeHealth>,
+pub struct Observation {
+    pub report: Option<v1::NodeHealth>,
     /// `None` until it is known.
-    pub(crate) dialled: Option<Result<(), String>>,
+    pub dialled: Option<Result<(), String>>,
 }
 
 impl Observation {
@@ -48,11 +47,11 @@ impl Observation {
 
 /// Of all sessions; clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Observations(Arc<Mutex<BTreeMap<NodeId, Weak<Mutex<Observation>>>>>);
+pub struct Observations(Arc<Mutex<BTreeMap<NodeId, Weak<Mutex<Observation>>>>>);
 
 impl Observations {
     /// Begins that of a new session. It is forgotten when the result is dropped.
-    pub(crate) fn begin(&self, node: NodeId) -> Arc<Mutex<Observation>> {
+    pub fn begin(&self, node: NodeId) -> Arc<Mutex<Observation>> {
         let observation = Arc::default();
         self.0.lock().insert(node, Arc::downgrade(&observation));
         observation
@@ -62,11 +61,11 @@ impl Observations {
         self.0.lock().get(node)?.upgrade()
     }
 
-    pub(crate) fn has_session(&self, node: &NodeId) -> bool {
+    pub fn has_session(&self, node: &NodeId) -> bool {
         self.get(node).is_some()
     }
 
-    pub(crate) fn all(&self) -> BTreeMap<NodeId, NodeHealth> {
+    pub fn all(&self) -> BTreeMap<NodeId, NodeHealth> {
         let mut all = self.0.lock();
         all.retain(|_, observation| observation.strong_count() > 0);
         all.iter()
@@ -76,22 +75,22 @@ impl Observations {
 }
 
 /// A node's report for people. With `wait`, once everything has been tried.
-pub(crate) async fn describe(context: &Context, id: NodeId, wait: bool) -> v1::GetNodeHealthResponse {
-    let observe =
-        || context.observations.get(&id).map(|observation| observation.lock().clone()).unwrap_or_default();
-    let node = context.store.state().node(&id).cloned();
+pub async fn describe(
+    store: &Store,
+    observations: &Observations,
+    id: NodeId,
+    wait: bool,
+) -> v1::GetNodeHealthResponse {
+    let observe = || observations.get(&id).map(|observation| observation.lock().clone()).unwrap_or_default();
+    let node = store.state().node(&id).cloned();
     let will_report = node
         .as_ref()
         .is_some_and(|node| node.is_ready() && node.description.agent_generation >= underlay::GENERATION);
     let began = Instant::now();
-    while wait
-        && will_report
-        && began.elapsed() < CHECK_TIMEOUT
-        && !observe().is_complete(&context.store.state())
-    {
+    while wait && will_report && began.elapsed() < CHECK_TIMEOUT && !observe().is_complete(&store.state()) {
         sleep(POLL).await;
     }
-    let state = context.store.state();
+    let state = store.state();
     let mut observation = observe();
     let findings = health::findings_of_node(&state, id, observation.health(), clock());
     let name = |id: &str| Some(state.node(&id.parse().ok()?)?.name.clone());

@@ -1,0 +1,47 @@
+//! The cluster's networks on the controller: overlay networks and their addresses, and the health and encryption of the
+//! network between the hosts.
+#![forbid(unsafe_code)]
+
+pub mod api;
+mod container;
+pub mod fabric;
+pub mod ingress;
+pub mod node_health;
+pub mod underlay;
+
+use std::sync::Arc;
+
+use controller_api::Feature;
+use controller_base::ids::SharedIds;
+use controller_ca::node_client::NodeClients;
+use controller_consensus::own::Own;
+use controller_consensus::store::Store;
+use controller_core::NetworkPools;
+use proto::v1;
+
+use self::node_health::Observations;
+
+/// The handles that this feature needs. Clones are cheap.
+#[derive(Clone, Debug)]
+pub struct Context {
+    /// The cluster's state, and proposals to change it.
+    pub store: Store,
+    /// IDs for new objects.
+    pub ids: SharedIds,
+    /// The address ranges for networks that name none.
+    pub pools: Arc<NetworkPools>,
+    /// Connections to agents.
+    pub nodes: NodeClients,
+    /// The name and address of this controller.
+    pub own: Own,
+    /// The last health report of each node.
+    pub observations: Observations,
+}
+
+/// The gRPC services and loops that the controller runs for it.
+pub fn feature(context: &Context) -> Feature {
+    Feature {
+        services: vec![v1::membership_server::service(context.clone())],
+        loops: vec![Box::pin(underlay::run(context.clone()))],
+    }
+}
