@@ -2,26 +2,22 @@
 //! only hands each call to the resource it is about; authorisation happened
 //! before (`server/access.rs`), conversion and errors have modules of their own.
 
-mod cluster;
-pub(crate) mod controller;
 mod event;
 pub(crate) mod file;
 pub(crate) mod follow;
 mod log;
-mod node;
 pub(crate) mod observe;
 mod one_off;
 mod service;
 pub(crate) mod stack;
 pub(crate) mod steer;
-pub(crate) mod swarm;
 mod task;
-mod token;
 pub(crate) mod usage;
 pub(crate) mod user;
 mod watch;
 
 use controller_base::caller::Caller;
+use controller_membership::api::{cluster, node, token};
 use controller_overlay::api;
 use proto::v1::control_server::Control;
 use proto::{Reply, Responses, v1};
@@ -45,7 +41,7 @@ impl ControlApi {
 #[tonic::async_trait]
 impl Control for ControlApi {
     async fn get_cluster(&self, _: Request<v1::GetClusterRequest>) -> Reply<v1::GetClusterResponse> {
-        Ok(Response::new(cluster::get(&self.context)))
+        Ok(Response::new(cluster::get(&self.context.membership)))
     }
 
     async fn create_join_token(
@@ -53,7 +49,7 @@ impl Control for ControlApi {
         request: Request<v1::CreateJoinTokenRequest>,
     ) -> Reply<v1::CreateJoinTokenResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(token::create(&self.context, &caller, request.into_inner()).await?))
+        Ok(Response::new(token::create(&self.context.membership, &caller, request.into_inner()).await?))
     }
 
     async fn create_service(
@@ -147,6 +143,6 @@ impl Control for ControlApi {
     }
 
     async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> Reply<v1::ListNodesResponse> {
-        Ok(Response::new(node::list(&self.context, &request.get_ref().constraints)))
+        Ok(Response::new(node::list(&self.context.membership, &request.get_ref().constraints)))
     }
 }

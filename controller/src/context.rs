@@ -21,6 +21,7 @@ use crate::usage::Usage;
 /// What every call has at hand; clones are cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
+    pub(crate) membership: controller_membership::Context,
     pub(crate) overlay: controller_overlay::Context,
     pub(crate) volumes: controller_volumes::Context,
     pub(crate) registry: controller_registry::Context,

@@ -25,9 +25,6 @@ use anyhow::{Context, anyhow};
 use clap::{CommandFactory, FromArgMatches};
 use controller::config::{Cli, Command as Begin, Config, Join, Recover, Restore};
 use controller::data_dir::{DataDir, DataDirError};
-use controller::join::{self, Introduction, JoinError};
-use controller::member_id::{FOUNDER, MemberId};
-use controller::recovery::{self, Recovered, RecoveryError, Source};
 use controller::server::{self, DashboardListener, Services};
 use controller::{health, leader, shutdown};
 use controller_base::clock::clock;
@@ -43,6 +40,10 @@ use controller_consensus::{
     EngineLog, LogError, OpenError, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
 };
 use controller_core::{ClusterId, Command, NetworkPools, Release, State};
+use controller_membership::group;
+use controller_membership::join::{self, Introduction, JoinError};
+use controller_membership::member_id::{FOUNDER, MemberId};
+use controller_membership::recovery::{self, Recovered, RecoveryError, Source};
 use controller_overlay::ingress::ensure_ingress;
 use futures::future::OptionFuture;
 use tokio::net::TcpListener;
@@ -214,7 +215,7 @@ async fn control(
         tokio::select! {
             reason = stop => {
                 tracing::info!(%reason, "stopping");
-                server::hand_over(&store).await;
+                group::hand_over(&store).await;
             }
             // Open calls get their answers then too: one of them may be the call that removed this controller.
             _ = exiled.wait_for(Option::is_some) => {}

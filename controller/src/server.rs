@@ -37,25 +37,18 @@ use self::dashboard::LoginApi;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
 use crate::api::ControlApi;
-use crate::api::controller::ControllersApi;
 use crate::api::file::SecretsApi;
 use crate::api::stack::StacksApi;
 use crate::api::steer::SteerApi;
-use crate::api::swarm::SwarmApi;
 use crate::api::user::UsersApi;
 use crate::context::Context;
 use crate::dispatch::DispatchApi;
-use crate::group::{self, EntryApi, NodeEntryApi, RaftApi};
 use crate::leader::LeaderHandle;
 use crate::steering::Steering;
 use crate::usage::Usage;
 
 pub use self::dashboard::DashboardListener;
 
-/// How long another controller may take to take over the leadership.
-const HAND_OVER: Duration = Duration::from_secs(3);
-/// The largest message between controllers, in bytes: one entry, and some that go with it.
-const RAFT_MAX: usize = 64 << 20;
 /// Calls at a time on one connection: another controller passes on those of many.
 const STREAMS: u32 = 8192;
 /// The largest report of an agent, in bytes: 1,000 statuses with long errors.
@@ -149,7 +142,6 @@ pub async fn serve(
     let incoming = tls::incoming(listener, server_config, ca.clone(), limits);
     let (close, closing) = watch::channel(false);
     let challenges = certificates::Acknowledgements::default();
-    let links = group::keep_links(store.clone(), own.clone(), controllers.clone());
     let closing = Closing(closing);
     let mut features = Vec::new();
     let observations = node_health::Observations::default();
@@ -183,7 +175,18 @@ pub async fn serve(
         observations: observations.clone(),
     };
     features.push(controller_overlay::feature(&overlay));
+    let membership = controller_membership::Context {
+        pools: pools.clone(),
+        store: store.clone(),
+        ca: ca.clone(),
+        controllers: controllers.clone(),
+        own: own.clone(),
+        observations: observations.clone(),
+        closing: closing.clone(),
+    };
+    features.push(controller_membership::feature(&membership));
     let context = Context {
+        membership: membership.clone(),
         overlay: overlay.clone(),
         volumes: volumes.clone(),
         registry: registry.clone(),
@@ -205,7 +208,6 @@ pub async fn serve(
         steering: Steering::new(),
         closing: closing.clone(),
     };
-    let members = group::keep_members(context.clone());
     let deploys = crate::stack::run(context.clone());
     let events =
         crate::events::run(context.clone(), history_dir.join(format!("events-{}", context.ca.cluster_id())));
@@ -234,9 +236,7 @@ pub async fn serve(
         result = &mut server => return Ok(result?),
         () = shutdown => {}
         _ = loops.next() => {}
-        () = links => {}
         () = deploys => {}
-        () = members => {}
         () = events => {}
         () = alerts => {}
         () = steering => {}
@@ -269,27 +269,8 @@ fn routes(context: Context) -> Routes {
             v1::stacks_server::service(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX),
             v1::dispatch_server::service(agents.clone()).max_decoding_message_size(REPORT_MAX),
             v1::load_server::service(agents.clone()),
-            v1::controllers_server::service(ControllersApi::new(context.clone())),
-            v1::controller_entry_server::service(EntryApi::new(context.clone())),
-            v1::raft_server::service(RaftApi::new(context.clone())).max_decoding_message_size(RAFT_MAX),
-            v1::swarm_server::service(SwarmApi(context.clone())),
-            v1::node_entry_server::service(NodeEntryApi(context.clone())),
             v1::users_server::service(UsersApi::new(context.clone())),
             v1::secrets_server::service(SecretsApi::new(context.clone())),
         ],
     )
-}
-
-/// Hands the leadership over, if this controller has it and somebody can take it, and waits until that is known.
-pub async fn hand_over(store: &Store) {
-    let own = store.status().id;
-    let successor = group::successor(&store.group().members, own).filter(|_| store.status().leading);
-    let Some(successor) = successor else { return };
-    store.transfer(successor).await;
-    let mut status = store.status_changes();
-    let taken = status.wait_for(|status| status.leader.is_some_and(|leader| leader != own));
-    match timeout(HAND_OVER, taken).await {
-        Ok(_) => tracing::info!("controller {successor} is now the leader"),
-        Err(_) => tracing::warn!("the leadership transfer timed out"),
-    }
 }

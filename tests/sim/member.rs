@@ -7,10 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use controller::group::is_over_for;
 use controller_consensus::{Consensus, RaftInput, Standing};
 use controller_core::alerts::Timers;
 use controller_core::{Clock, Command, Control, Ids, NodeId, State, TaskStatus};
+use controller_membership::group::is_over_for;
 
 use self::group::Arrival;
 use self::session::Seat;

@@ -1,8 +1,8 @@
 //! What an earlier controller would lose waits until there is none.
 
-use controller::join::{self, Introduction};
 use controller_ca::JoinToken;
 use controller_core::{Command, GENERATION, Release, Timestamp};
+use controller_membership::join::{self, Introduction};
 use proto::v1::{self, ListNodesRequest};
 use tonic::Code;
 

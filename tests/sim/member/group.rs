@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use controller::group::{Step, View, is_safe_without, successor};
 use controller_consensus::{MemberChange, RaftInput};
 use controller_core::Command;
+use controller_membership::group::{Step, View, is_safe_without, successor};
 
 use super::Purpose;
 use crate::disk::Disk;

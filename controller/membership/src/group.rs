@@ -27,12 +27,11 @@ use controller_consensus::Member;
 use controller_consensus::own::Own;
 use controller_consensus::store::{Store, settled};
 use controller_core::State;
+use futures::stream::StreamExt as _;
 use tokio::task::AbortHandle;
+use tokio::time::timeout;
 
-pub(crate) use self::entry::EntryApi;
-pub(crate) use self::node_entry::NodeEntryApi;
 pub use self::plan::{Step, View, is_over_for, is_safe_without, successor};
-pub(crate) use self::serve::RaftApi;
 
 /// The metadata that says which incarnation of the cluster a controller belongs to.
 const INCARNATION: &str = "roadstead-incarnation";
@@ -105,3 +104,20 @@ fn others(
 }
 
 pub(crate) use self::member::run as keep_members;
+
+/// How long another controller may take to take over the leadership.
+const HAND_OVER: Duration = Duration::from_secs(3);
+
+/// Hands the leadership over, if this controller has it and somebody can take it, and waits until that is known.
+pub async fn hand_over(store: &Store) {
+    let own = store.status().id;
+    let successor = successor(&store.group().members, own).filter(|_| store.status().leading);
+    let Some(successor) = successor else { return };
+    store.transfer(successor).await;
+    let mut status = store.status_changes();
+    let taken = status.wait_for(|status| status.leader.is_some_and(|leader| leader != own));
+    match timeout(HAND_OVER, taken).await {
+        Ok(_) => tracing::info!("controller {successor} is now the leader"),
+        Err(_) => tracing::warn!("the leadership transfer timed out"),
+    }
+}

@@ -5,9 +5,9 @@ use controller_core::spec::Constraint;
 use controller_core::{Node, State};
 use proto::v1;
 
-use crate::context::Context;
+use crate::Context;
 
-pub(super) fn list(context: &Context, constraints: &[String]) -> v1::ListNodesResponse {
+pub fn list(context: &Context, constraints: &[String]) -> v1::ListNodesResponse {
     let state = context.store.state();
     let shown =
         |node: &Node| v1::Node { manager: manager(context, &state, node), ..convert::node(&state, node) };

@@ -10,16 +10,12 @@ use proto::v1::node_entry_server::NodeEntry;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use crate::context::Context;
+use crate::Context;
 
-/// Serves the NodeEntry service.
-#[derive(Clone, Debug)]
-pub(crate) struct NodeEntryApi(pub(crate) Context);
-
-impl NodeEntryApi {
+impl Context {
     fn caller(&self, extensions: &http::Extensions) -> Result<Node, ApiError> {
-        let id = known_node(&self.0.store, extensions)?;
-        let node = self.0.store.state().node(&id).map(|node| Node::clone(node));
+        let id = known_node(&self.store, extensions)?;
+        let node = self.store.state().node(&id).map(|node| Node::clone(node));
         node.ok_or_else(|| ApiError::not_found("node", id.as_str()))
     }
 
@@ -33,13 +29,13 @@ impl NodeEntryApi {
     }
 
     async fn propose(&self, command: Command) -> Result<(), ApiError> {
-        self.0.store.propose_checked(command).await?;
+        self.store.propose_checked(command).await?;
         Ok(())
     }
 }
 
 #[tonic::async_trait]
-impl NodeEntry for NodeEntryApi {
+impl NodeEntry for Context {
     async fn complete_join(
         &self,
         request: Request<v1::CompleteJoinRequest>,
@@ -60,8 +56,8 @@ impl NodeEntry for NodeEntryApi {
     }
 
     async fn check_join(&self, request: Request<v1::CheckJoinRequest>) -> Reply<v1::GetNodeHealthResponse> {
-        let id = known_node(&self.0.store, request.extensions())?;
-        Ok(Response::new(node_health::describe(&self.0.store, &self.0.observations, id, true).await))
+        let id = known_node(&self.store, request.extensions())?;
+        Ok(Response::new(node_health::describe(&self.store, &self.observations, id, true).await))
     }
 
     async fn cancel_join(&self, request: Request<v1::CancelJoinRequest>) -> Reply<v1::CancelJoinResponse> {
@@ -81,7 +77,7 @@ impl NodeEntry for NodeEntryApi {
         if !node.promoted {
             return Err(ApiError::Denied(format!("node {} is not a manager", node.name)).into());
         }
-        let token = self.0.ca.make_token().map_err(ApiError::from)?;
+        let token = self.ca.make_token().map_err(ApiError::from)?;
         self.propose(Command::CreateControllerToken { node: node.id, hash: token.secret_hash() }).await?;
         let node_address = node.description.address;
         Ok(Response::new(v1::CreateControllerTokenResponse { token: token.to_string(), node_address }))

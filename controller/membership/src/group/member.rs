@@ -14,7 +14,7 @@ use proto::v1::controller_entry_client::ControllerEntryClient;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::plan::{Step, View};
-use crate::context::Context;
+use crate::Context;
 
 /// How often the group is looked at.
 const LOOK: Duration = Duration::from_millis(250);

@@ -11,7 +11,7 @@ use proto::{Reply, Streaming};
 use tonic::{Request, Response, Status};
 
 use super::{ADDRESS, INCARNATION, is_over_for};
-use crate::context::Context;
+use crate::Context;
 
 /// The largest snapshot that is taken, in bytes; a State of a million tasks has some 500 MB.
 const MAX_SNAPSHOT_BYTES: usize = 4 << 30;
@@ -19,21 +19,10 @@ const MAX_SNAPSHOT_BYTES: usize = 4 << 30;
 /// How often a caller is looked up again: its call lasts for days, and it may be removed meanwhile.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Serves the Raft service.
-#[derive(Clone, Debug)]
-pub(crate) struct RaftApi {
-    context: Context,
-}
-
-impl RaftApi {
-    /// Serves from these parts.
-    pub(crate) fn new(context: Context) -> Self {
-        Self { context }
-    }
-
+impl Context {
     /// Refuses who does not belong here any more.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        let own = &self.context.own;
+        let own = &self.own;
         let theirs = request.metadata().get(INCARNATION).and_then(|value| value.to_str().ok()?.parse().ok());
         match theirs.unwrap_or(0_u64).cmp(&own.incarnation) {
             Ordering::Less => return Err(Status::failed_precondition(Exile::LeftBehind.to_string())),
@@ -57,7 +46,7 @@ impl RaftApi {
 
     /// Refuses who was removed.
     fn stays(&self, number: u64) -> Result<(), Status> {
-        let store = &self.context.store;
+        let store = &self.store;
         if is_over_for(number, &store.state(), &store.group().members) {
             return Err(Status::permission_denied(Exile::Removed.to_string()));
         }
@@ -72,7 +61,7 @@ fn caller<T>(request: &Request<T>) -> u64 {
 }
 
 #[tonic::async_trait]
-impl Raft for RaftApi {
+impl Raft for Context {
     async fn messages(&self, request: Request<Streaming<RaftMessages>>) -> Reply<RaftMessagesResponse> {
         self.admit(&request)?;
         let number = caller(&request);
@@ -82,10 +71,10 @@ impl Raft for RaftApi {
             tokio::select! {
                 _ = look.tick() => self.stays(number)?,
                 message = stream.message() => match message? {
-                    Some(RaftMessages { messages }) => self.context.store.deliver(messages),
+                    Some(RaftMessages { messages }) => self.store.deliver(messages),
                     None => return Ok(Response::new(RaftMessagesResponse {})),
                 },
-                () = self.context.closing.closed() => return Err(Status::unavailable("it is shutting down")),
+                () = self.closing.closed() => return Err(Status::unavailable("it is shutting down")),
             }
         }
     }
@@ -100,7 +89,7 @@ impl Raft for RaftApi {
             }
             message.extend(data);
         }
-        self.context.store.deliver(vec![message]);
+        self.store.deliver(vec![message]);
         Ok(Response::new(RaftSnapshotResponse {}))
     }
 }

@@ -14,7 +14,7 @@ use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use super::controller::spare;
-use crate::context::Context;
+use crate::Context;
 
 /// For a promoted node's agent to start its controller.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
@@ -24,17 +24,13 @@ const POLL: Duration = Duration::from_millis(25);
 /// The first generation of agents that run controllers.
 const RUNS_CONTROLLERS: u32 = 7;
 
-/// Serves the Swarm service.
-#[derive(Clone, Debug)]
-pub(crate) struct SwarmApi(pub(crate) Context);
-
 #[tonic::async_trait]
-impl Swarm for SwarmApi {
+impl Swarm for Context {
     async fn get_swarm(&self, _: Request<v1::GetSwarmRequest>) -> Reply<v1::GetSwarmResponse> {
-        let state = self.0.store.state();
+        let state = self.store.state();
         let cluster = state.cluster().ok_or(ApiError::NotLeading)?;
         let swarm = &cluster.swarm;
-        let (pools, subnet_size) = self.0.pools.shown(&state);
+        let (pools, subnet_size) = self.pools.shown(&state);
         Ok(Response::new(v1::GetSwarmResponse {
             cluster_id: cluster.id.to_string(),
             version: swarm.version,
@@ -52,14 +48,14 @@ impl Swarm for SwarmApi {
                 data_port: swarm.networks.data_port,
             }),
             autolock: cluster.unlock_key.is_some(),
-            root_pem: self.0.ca.root_pem(),
+            root_pem: self.ca.root_pem(),
             root_is_changing: cluster.root_is_changing(),
         }))
     }
 
     async fn update_swarm(&self, request: Request<v1::UpdateSwarmRequest>) -> Reply<v1::UpdateSwarmResponse> {
         let caller = Caller::of(request.extensions())?;
-        update(&self.0, &caller, request.into_inner()).await?;
+        update(self, &caller, request.into_inner()).await?;
         Ok(Response::new(v1::UpdateSwarmResponse {}))
     }
 
@@ -68,7 +64,7 @@ impl Swarm for SwarmApi {
         request: Request<v1::ShowJoinTokensRequest>,
     ) -> Reply<v1::ShowJoinTokensResponse> {
         let caller = Caller::of(request.extensions())?;
-        let context = &self.0;
+        let context = self;
         let read =
             || context.store.state().cluster().map(|cluster| cluster.swarm.clone()).unwrap_or_default();
         let swarm = read();
@@ -99,14 +95,14 @@ impl Swarm for SwarmApi {
     ) -> Reply<v1::SetNodeRoleResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::SetNodeRoleRequest { node, manager, controller } = request.into_inner();
-        let state = self.0.store.state();
+        let state = self.store.state();
         // Ids come before names: a node can name itself after the id of another.
         let by_id = node.parse().ok().and_then(|id| state.node(&id));
         let found = by_id.or_else(|| state.node_by_name(&node));
         let found = found.ok_or_else(|| ApiError::unknown(&state, "node", &node))?;
         match manager {
-            true => promote(&self.0, &caller, found, (controller != 0).then_some(controller)).await?,
-            false => demote(&self.0, &caller, found).await?,
+            true => promote(self, &caller, found, (controller != 0).then_some(controller)).await?,
+            false => demote(self, &caller, found).await?,
         }
         Ok(Response::new(v1::SetNodeRoleResponse {}))
     }

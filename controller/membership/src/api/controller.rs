@@ -11,32 +11,19 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
+use crate::Context;
 use crate::group::is_safe_without;
 
 /// Bytes of a backup in one piece.
 const PIECE: usize = 1 << 20;
 
-/// Serves the Controllers service.
-#[derive(Clone, Debug)]
-pub(crate) struct ControllersApi {
-    context: Context,
-}
-
-impl ControllersApi {
-    /// Serves from these parts.
-    pub(crate) fn new(context: Context) -> Self {
-        Self { context }
-    }
-}
-
 #[tonic::async_trait]
-impl Controllers for ControllersApi {
+impl Controllers for Context {
     async fn list_controllers(
         &self,
         _: Request<v1::ListControllersRequest>,
     ) -> Reply<v1::ListControllersResponse> {
-        Ok(Response::new(v1::ListControllersResponse { controllers: list(&self.context) }))
+        Ok(Response::new(v1::ListControllersResponse { controllers: list(self) }))
     }
 
     async fn set_controller_standing(
@@ -45,17 +32,17 @@ impl Controllers for ControllersApi {
     ) -> Reply<v1::SetControllerStandingResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::SetControllerStandingRequest { controller, standing } = request.into_inner();
-        let number = find(&self.context.store.state(), &controller)?.number;
+        let number = find(&self.store.state(), &controller)?.number;
         let standing = match standing.as_str() {
             "voter" => Standing::Voter,
             "learner" => Standing::Learner,
             _ => return Err(Status::invalid_argument("standing: must be \"voter\" or \"learner\"")),
         };
         if standing == Standing::Learner {
-            spare(&self.context, number)?;
+            spare(self, number)?;
         }
         let command = Command::StandController { number, standing };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetControllerStandingResponse {}))
     }
 
@@ -64,22 +51,22 @@ impl Controllers for ControllersApi {
         request: Request<v1::RemoveControllerRequest>,
     ) -> Reply<v1::RemoveControllerResponse> {
         let caller = Caller::of(request.extensions())?;
-        let number = find(&self.context.store.state(), &request.into_inner().controller)?.number;
-        spare(&self.context, number)?;
+        let number = find(&self.store.state(), &request.into_inner().controller)?.number;
+        spare(self, number)?;
         let command = Command::RemoveController { number };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveControllerResponse {}))
     }
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Reply<Responses<v1::BackupPiece>> {
-        let store = &self.context.store;
+        let store = &self.store;
         if !store.read().await {
             return Err(ApiError::NotLeading.into());
         }
         // The index may be older than the state, never newer; what begins from it has a log of its own.
         let status = store.status();
         let state = store.state();
-        let authority = self.context.ca.export();
+        let authority = self.ca.export();
         let saved = Saved { authority, state, term: status.term, index: status.applied };
         let passphrase = request.into_inner().passphrase;
         let sealed = tokio::task::spawn_blocking(move || backup::seal(&saved, &passphrase)).await;

@@ -8,13 +8,13 @@ use controller_base::clock::clock;
 use controller_core::{Command, Role, SpecError};
 use proto::v1;
 
-use crate::context::Context;
+use crate::Context;
 
 const DEFAULT_LIFE: Duration = Duration::from_secs(60 * 60);
 /// A token that leaks should have expired long ago.
 const MAX_LIFETIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-pub(super) async fn create(
+pub async fn create(
     context: &Context,
     caller: &Caller,
     request: v1::CreateJoinTokenRequest,

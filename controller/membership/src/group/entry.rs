@@ -15,59 +15,48 @@ use proto::v1::controller_entry_server::ControllerEntry;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
+use crate::Context;
 
 /// Longest fields that are looked at at all.
 const MAX_REQUEST: usize = 16 * 1024;
 
-/// Serves the ControllerEntry service.
-#[derive(Clone, Debug)]
-pub(crate) struct EntryApi {
-    context: Context,
-}
-
-impl EntryApi {
-    /// Serves from these parts.
-    pub(crate) fn new(context: Context) -> Self {
-        Self { context }
-    }
-
+impl Context {
     /// The number of the controller that calls, if it has not left.
-    fn caller(&self, extensions: &http::Extensions) -> Result<u64, ApiError> {
+    fn calling_controller(&self, extensions: &http::Extensions) -> Result<u64, ApiError> {
         let peer = extensions.get::<Peer>().and_then(|peer| peer.verified.as_deref());
         let peer = peer.filter(|peer| peer.name.role == Role::Controller);
         let number = peer.and_then(|peer| peer.name.id.parse().ok());
-        let number = number.filter(|number| !self.context.store.state().controller_left(*number));
+        let number = number.filter(|number| !self.store.state().controller_left(*number));
         number.ok_or_else(|| ApiError::Denied("only a controller of this cluster may call this".to_owned()))
     }
 }
 
 #[tonic::async_trait]
-impl ControllerEntry for EntryApi {
+impl ControllerEntry for Context {
     async fn admit(&self, request: Request<v1::AdmitRequest>) -> Reply<v1::AdmitResponse> {
-        Ok(Response::new(admit(&self.context, request.into_inner()).await?))
+        Ok(Response::new(admit(self, request.into_inner()).await?))
     }
 
     async fn get_keys(&self, request: Request<v1::GetKeysRequest>) -> Reply<v1::GetKeysResponse> {
-        let number = self.caller(request.extensions())?;
-        let authority = serde_json::to_vec(&self.context.ca.export());
+        let number = self.calling_controller(request.extensions())?;
+        let authority = serde_json::to_vec(&self.ca.export());
         let authority = authority.map_err(|error| Status::internal(error.to_string()))?;
         tracing::info!("controller {number} got the keys of the cluster");
-        Ok(Response::new(v1::GetKeysResponse { authority, incarnation: self.context.own.incarnation }))
+        Ok(Response::new(v1::GetKeysResponse { authority, incarnation: self.own.incarnation }))
     }
 
     async fn describe(&self, request: Request<v1::DescribeRequest>) -> Reply<v1::DescribeResponse> {
-        let number = self.caller(request.extensions())?;
+        let number = self.calling_controller(request.extensions())?;
         let v1::DescribeRequest { name, address, root, generation, version } = request.into_inner();
         let release = Release { version, generation };
         let command = Command::DescribeController { number, name, address, root, release, at: clock() };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.store.propose_checked(command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::DescribeResponse {}))
     }
 
     async fn get_position(&self, request: Request<v1::GetPositionRequest>) -> Reply<v1::GetPositionResponse> {
-        self.caller(request.extensions())?;
-        let group = self.context.store.group();
+        self.calling_controller(request.extensions())?;
+        let group = self.store.group();
         Ok(Response::new(v1::GetPositionResponse { term: group.last_term, index: group.last_index }))
     }
 }

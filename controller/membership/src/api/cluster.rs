@@ -7,9 +7,9 @@ use controller_core::object::ABSENCE;
 use controller_core::underlay::Underlay;
 use proto::v1;
 
-use crate::context::Context;
+use crate::Context;
 
-pub(super) fn get(context: &Context) -> v1::GetClusterResponse {
+pub fn get(context: &Context) -> v1::GetClusterResponse {
     let state = context.store.state();
     let raft = context.store.status();
     let lease = state.cluster().map_or(LEASE, Cluster::lease);
