@@ -3,22 +3,14 @@
 //! before (`server/access.rs`), conversion and errors have modules of their own.
 
 mod event;
-pub(crate) mod file;
-pub(crate) mod follow;
-mod log;
 pub(crate) mod observe;
-mod one_off;
-mod service;
-pub(crate) mod stack;
-pub(crate) mod steer;
-mod task;
 pub(crate) mod usage;
 pub(crate) mod user;
-mod watch;
 
 use controller_base::caller::Caller;
 use controller_membership::api::{cluster, node, token};
 use controller_overlay::api;
+use controller_services::api::{log, service, task, watch};
 use proto::v1::control_server::Control;
 use proto::{Reply, Responses, v1};
 use tonic::{Request, Response};
@@ -57,7 +49,7 @@ impl Control for ControlApi {
         request: Request<v1::CreateServiceRequest>,
     ) -> Reply<v1::CreateServiceResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(service::create(&self.context, &caller, request.into_inner()).await?))
+        Ok(Response::new(service::create(&self.context.services, &caller, request.into_inner()).await?))
     }
 
     async fn update_service(
@@ -65,7 +57,7 @@ impl Control for ControlApi {
         request: Request<v1::UpdateServiceRequest>,
     ) -> Reply<v1::UpdateServiceResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(service::update(&self.context, &caller, request.into_inner()).await?))
+        Ok(Response::new(service::update(&self.context.services, &caller, request.into_inner()).await?))
     }
 
     async fn remove_service(
@@ -73,19 +65,19 @@ impl Control for ControlApi {
         request: Request<v1::RemoveServiceRequest>,
     ) -> Reply<v1::RemoveServiceResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(service::remove(&self.context, &caller, &request.into_inner()).await?))
+        Ok(Response::new(service::remove(&self.context.services, &caller, &request.into_inner()).await?))
     }
 
     async fn get_service(&self, request: Request<v1::GetServiceRequest>) -> Reply<v1::GetServiceResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(service::get(&self.context, &caller, &request.into_inner())?))
+        Ok(Response::new(service::get(&self.context.services, &caller, &request.into_inner())?))
     }
 
     async fn list_services(
         &self,
         request: Request<v1::ListServicesRequest>,
     ) -> Reply<v1::ListServicesResponse> {
-        Ok(Response::new(service::list(&self.context, &Caller::of(request.extensions())?)))
+        Ok(Response::new(service::list(&self.context.services, &Caller::of(request.extensions())?)))
     }
 
     async fn watch_service(
@@ -93,7 +85,7 @@ impl Control for ControlApi {
         request: Request<v1::WatchServiceRequest>,
     ) -> Reply<Responses<v1::WatchServiceResponse>> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(watch::open(&self.context, &caller, &request.into_inner())?))
+        Ok(Response::new(watch::open(&self.context.services, &caller, &request.into_inner())?))
     }
 
     async fn watch_events(
@@ -108,7 +100,7 @@ impl Control for ControlApi {
         request: Request<v1::ServiceLogsRequest>,
     ) -> Reply<Responses<v1::ServiceLogsResponse>> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(log::open(&self.context, caller, request.into_inner()).await?))
+        Ok(Response::new(log::open(&self.context.services, caller, request.into_inner()).await?))
     }
 
     async fn create_network(
@@ -139,7 +131,7 @@ impl Control for ControlApi {
     }
 
     async fn list_tasks(&self, request: Request<v1::ListTasksRequest>) -> Reply<v1::ListTasksResponse> {
-        Ok(Response::new(task::list(&self.context, &request.into_inner())?))
+        Ok(Response::new(task::list(&self.context.services, &request.into_inner())?))
     }
 
     async fn list_nodes(&self, request: Request<v1::ListNodesRequest>) -> Reply<v1::ListNodesResponse> {

@@ -6,21 +6,20 @@ use controller_base::closing::Closing;
 use controller_base::ids::SharedIds;
 use controller_ca::Ca;
 use controller_ca::node_client::NodeClients;
-use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_core::NetworkPools;
 use controller_overlay::node_health;
 use controller_routes::certificates::Acknowledgements;
+use controller_services::leader::LeaderHandle;
 
 use crate::alerts::ReceiverErrors;
 use crate::events::Events;
-use crate::leader::LeaderHandle;
-use crate::steering::Steering;
 use crate::usage::Usage;
 
 /// What every call has at hand; clones are cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
+    pub(crate) services: controller_services::Context,
     pub(crate) membership: controller_membership::Context,
     pub(crate) overlay: controller_overlay::Context,
     pub(crate) volumes: controller_volumes::Context,
@@ -31,15 +30,12 @@ pub(crate) struct Context {
     pub(crate) ids: SharedIds,
     pub(crate) nodes: NodeClients,
     pub(crate) controllers: NodeClients,
-    pub(crate) own: Own,
     pub(crate) observations: node_health::Observations,
     pub(crate) pools: Arc<NetworkPools>,
     pub(crate) challenges: Acknowledgements,
     pub(crate) events: Events,
     pub(crate) receiver_errors: ReceiverErrors,
-    pub(crate) follow_problems: crate::images::FollowProblems,
     pub(crate) usage: Usage,
-    pub(crate) steering: Steering,
     pub(crate) closing: Closing,
 }
 

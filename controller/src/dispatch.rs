@@ -17,7 +17,6 @@
 //! controller stops leading, or when it stops.
 
 mod inbound;
-mod load;
 mod managers;
 mod outbound;
 mod reach;

@@ -23,6 +23,8 @@ use controller_consensus::store::Store;
 use controller_core::NetworkPools;
 use controller_overlay::node_health;
 use controller_routes::certificates;
+use controller_services::leader::LeaderHandle;
+use controller_services::steering::Steering;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use proto::v1;
 use tokio::net::TcpListener;
@@ -37,14 +39,9 @@ use self::dashboard::LoginApi;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
 use crate::api::ControlApi;
-use crate::api::file::SecretsApi;
-use crate::api::stack::StacksApi;
-use crate::api::steer::SteerApi;
 use crate::api::user::UsersApi;
 use crate::context::Context;
 use crate::dispatch::DispatchApi;
-use crate::leader::LeaderHandle;
-use crate::steering::Steering;
 use crate::usage::Usage;
 
 pub use self::dashboard::DashboardListener;
@@ -53,8 +50,6 @@ pub use self::dashboard::DashboardListener;
 const STREAMS: u32 = 8192;
 /// The largest report of an agent, in bytes: 1,000 statuses with long errors.
 const REPORT_MAX: usize = 16 << 20;
-/// The largest stack with its secrets and configs, in bytes.
-const STACK_MAX: usize = (8 << 20) + container_spec::task::MAX_ARCHIVE_BYTES;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Why the server ended, or never began.
@@ -185,7 +180,21 @@ pub async fn serve(
         closing: closing.clone(),
     };
     features.push(controller_membership::feature(&membership));
+    let services = controller_services::Context {
+        store: store.clone(),
+        ca: ca.clone(),
+        ids: ids.clone(),
+        nodes: nodes.clone(),
+        pools: pools.clone(),
+        registry: registry.clone(),
+        volumes: volumes.clone(),
+        steering: Steering::default(),
+        follow_problems: Arc::default(),
+        closing: closing.clone(),
+    };
+    features.push(controller_services::feature(&services));
     let context = Context {
+        services: services.clone(),
         membership: membership.clone(),
         overlay: overlay.clone(),
         volumes: volumes.clone(),
@@ -196,24 +205,20 @@ pub async fn serve(
         ids,
         nodes,
         controllers,
-        own,
+
         pools,
         observations,
         challenges,
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
-        follow_problems: Arc::default(),
 
         usage: Usage::open(&history_dir.join("usage")),
-        steering: Steering::new(),
+
         closing: closing.clone(),
     };
-    let deploys = crate::stack::run(context.clone());
     let events =
         crate::events::run(context.clone(), history_dir.join(format!("events-{}", context.ca.cluster_id())));
     let alerts = crate::alerts::run(context.clone());
-    let steering = Box::pin(crate::steering::run(context.clone()));
-    let images = Box::pin(crate::images::run(context.clone()));
     let usage = crate::usage::run(context.clone());
     let metrics = crate::prometheus::serve(metrics, context.clone());
     let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
@@ -236,11 +241,8 @@ pub async fn serve(
         result = &mut server => return Ok(result?),
         () = shutdown => {}
         _ = loops.next() => {}
-        () = deploys => {}
         () = events => {}
         () = alerts => {}
-        () = steering => {}
-        () = images => {}
         () = usage => {}
         () = metrics => {}
         () = dashboard => {}
@@ -265,12 +267,8 @@ fn routes(context: Context) -> Routes {
         routes,
         [
             v1::control_server::service(ControlApi::new(context.clone())),
-            v1::steer_server::service(SteerApi::new(context.clone())),
-            v1::stacks_server::service(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX),
             v1::dispatch_server::service(agents.clone()).max_decoding_message_size(REPORT_MAX),
-            v1::load_server::service(agents.clone()),
             v1::users_server::service(UsersApi::new(context.clone())),
-            v1::secrets_server::service(SecretsApi::new(context.clone())),
         ],
     )
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use controller_api::Observer as _;
 use controller_api::finding::to_wire;
 use controller_base::clock::clock;
 use controller_core::State;
@@ -37,14 +38,16 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
     });
     let mut receiver_errors = context.receiver_errors.lock().clone();
     receiver_errors.retain(|name, _| state.alerting().receivers.contains_key(name));
-    Observed {
+    let mut observed = Observed {
         is_leaderless: raft.leader.is_none(),
         unreachable_controllers: silent.map(|member| member.id).collect(),
         traffic: traffic.collect(),
         volume_percent: volumes.collect(),
-        autoscale_problems: context.steering.problems(),
-        follow_problems: context.follow_problems.lock().clone(),
+
         receiver_errors,
         nodes: context.observations.all(),
-    }
+        ..Observed::default()
+    };
+    context.services.observe(&mut observed);
+    observed
 }

@@ -4,7 +4,6 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::leader::{self, LeaderHandle};
 use controller_base::clock;
 use controller_consensus::store::Store;
 use controller_consensus::{MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
@@ -13,6 +12,7 @@ use controller_core::{
     Command, ContainerSpec, Ids, ImageSource, NodeDescription, NodeId, Resources, Role, ServiceSpec, State,
     Task, TaskState, Timestamp,
 };
+use controller_services::leader::{self, LeaderHandle};
 use tokio::time::{sleep, timeout};
 
 type Outcome = Result<(), Box<dyn Error>>;

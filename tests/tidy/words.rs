@@ -195,7 +195,7 @@ const RULES: &[Rule] = &[
         word: "proto::",
         within: &[
             "controller/src/consensus",
-            "controller/src/leader.rs",
+            "controller/services/src/leader.rs",
             "controller/consensus/src/store.rs",
         ],
         except: &[],

@@ -7,7 +7,6 @@
 mod assignment;
 mod file;
 mod generic;
-pub mod load;
 mod network;
 mod node;
 mod object;

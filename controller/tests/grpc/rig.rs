@@ -13,6 +13,7 @@ use controller_consensus::store::Store;
 use controller_consensus::{MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
 use controller_core::{Command, NetworkPools, NodeId, Timestamp};
 use controller_overlay::ingress;
+use controller_services::leader;
 use proto::v1;
 use proto::v1::control_client::ControlClient;
 use tempfile::TempDir;
@@ -53,7 +54,7 @@ impl Rig {
         let log = Arc::new(MemoryLog::new());
         let settings = RaftSettings::single(1);
         let (store, raft) = controller_consensus::start(&settings, SnapshotPolicy::default(), log).unwrap();
-        let (handle, run) = controller::leader::run(store.clone(), 1);
+        let (handle, run) = leader::run(store.clone(), 1);
         let leader = tokio::spawn(run);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

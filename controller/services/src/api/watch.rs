@@ -15,14 +15,14 @@ use tonic::Status;
 use tracing::Instrument as _;
 
 use super::service;
-use crate::context::Context;
+use crate::Context;
 
 /// The shortest time between two snapshots.
 const MERGE: Duration = Duration::from_millis(50);
 
 type Sender = mpsc::Sender<Result<v1::WatchServiceResponse, Status>>;
 
-pub(super) fn open(
+pub fn open(
     context: &Context,
     caller: &Caller,
     request: &v1::WatchServiceRequest,

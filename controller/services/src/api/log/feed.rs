@@ -21,7 +21,7 @@ use tonic::{Code, Request, Status};
 
 use super::query::Query;
 use super::{Batch, older_agent};
-use crate::context::Context;
+use crate::Context;
 
 /// Between two looks at the State while waiting, and between two attempts.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);

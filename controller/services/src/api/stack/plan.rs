@@ -26,8 +26,7 @@ use tonic::Status;
 
 use super::{compose, content, describe, folders};
 use crate::api::follow::{self, Update};
-use crate::context::Context;
-use crate::stack;
+use crate::{Context, deploy};
 
 /// A change that is ready to be proposed.
 pub(super) struct Plan {
@@ -138,7 +137,7 @@ pub(super) async fn plan(
 
 /// The command that rolls out new digests of the tags that a stack's services follow. Whoever set that up has been
 /// authorised for those services, and nothing else changes.
-pub(in crate::api) async fn plan_updates(
+pub(crate) async fn plan_updates(
     context: &Context,
     stack: String,
     updates: &[Update],
@@ -419,7 +418,7 @@ fn try_services(
         // Neither is the way in which a client of Docker's API has written the service.
         service.spec.docker_spec = old.and_then(|old| old.spec.docker_spec.clone());
         rollout::handover::assume_ports_released(&mut state, &content, &service.spec, trial.at);
-        let made = stack::make(trial.context, &mut state, trial.stack, &content, service, trial.at);
+        let made = deploy::make(trial.context, &mut state, trial.stack, &content, service, trial.at);
         made.map_err(|error| match error {
             ApiError::Propose(ProposeError::Refused(why)) => {
                 ProposeError::Refused(suggest::refused_in_stack(&state, why)).into()

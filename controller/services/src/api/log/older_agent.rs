@@ -17,7 +17,7 @@ use tracing::Instrument as _;
 
 use super::feed::{CHECK_INTERVAL, Responses, traced};
 use super::query::Query;
-use crate::context::Context;
+use crate::Context;
 
 /// Lines in one response.
 const BATCH_LINES: usize = 64;

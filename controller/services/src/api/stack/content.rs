@@ -21,9 +21,9 @@ use tonic::Status;
 
 use super::compose;
 use super::plan::{Trial, about, foreign};
+use crate::Context;
 use crate::api::file;
 use crate::api::follow::Update;
-use crate::context::Context;
 
 /// The most services, networks, or secrets and configs of one stack.
 const MAX_OBJECTS: usize = 1_000;

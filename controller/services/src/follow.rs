@@ -11,9 +11,9 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
+use crate::Context;
 use crate::api::follow as api;
 use crate::api::follow::Update;
-use crate::context::Context;
 
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// Before a digest that could not be rolled out is tried again. Its signature usually arrives a moment after it.

@@ -21,7 +21,7 @@ use proto::v1;
 use proto::v1::volumes_client::VolumesClient;
 use tokio::time::timeout;
 
-use crate::context::Context;
+use crate::Context;
 
 /// How long a node may take to describe a volume.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -16,7 +16,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::{MissedTickBehavior, interval};
 
-use crate::context::Context;
+use crate::Context;
 
 /// How often to look when nothing changes: services also converge and time out by the clock.
 const LOOK_EVERY: Duration = Duration::from_millis(250);

@@ -15,53 +15,40 @@ use proto::v1::secrets_server::Secrets;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use crate::context::Context;
+use crate::Context;
 
 /// How often a change that names no version is made anew because somebody else was faster.
 const ATTEMPTS: usize = 5;
 
-/// Serves the Secrets service.
-#[derive(Clone, Debug)]
-pub(crate) struct SecretsApi {
-    context: Context,
-}
-
-impl SecretsApi {
-    /// Serves from these parts.
-    pub(crate) fn new(context: Context) -> Self {
-        Self { context }
-    }
-}
-
 #[tonic::async_trait]
-impl Secrets for SecretsApi {
+impl Secrets for Context {
     async fn create_file(&self, request: Request<v1::CreateFileRequest>) -> Reply<v1::CreateFileResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(create(&self.context, &caller, request.into_inner()).await?))
+        Ok(Response::new(create(self, &caller, request.into_inner()).await?))
     }
 
     async fn update_file(&self, request: Request<v1::UpdateFileRequest>) -> Reply<v1::UpdateFileResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(update(&self.context, &caller, &request.into_inner()).await?))
+        Ok(Response::new(update(self, &caller, &request.into_inner()).await?))
     }
 
     async fn remove_file(&self, request: Request<v1::RemoveFileRequest>) -> Reply<v1::RemoveFileResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let kind = convert::file_kind("kind", request.kind).map_err(ApiError::from)?;
-        let id = find(&self.context.store.state(), kind, &request.name)?.id;
-        let removed = self.context.store.propose_as(&caller, Command::RemoveFile { id }).await;
+        let id = find(&self.store.state(), kind, &request.name)?.id;
+        let removed = self.store.propose_as(&caller, Command::RemoveFile { id }).await;
         removed.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveFileResponse {}))
     }
 
     async fn get_file(&self, request: Request<v1::GetFileRequest>) -> Reply<v1::GetFileResponse> {
-        Ok(Response::new(get(&self.context, &request.into_inner())?))
+        Ok(Response::new(get(self, &request.into_inner())?))
     }
 
     async fn list_files(&self, request: Request<v1::ListFilesRequest>) -> Reply<v1::ListFilesResponse> {
         let kind = convert::file_kind("kind", request.into_inner().kind).map_err(ApiError::from)?;
-        let state = self.context.store.state();
+        let state = self.store.state();
         let files = state.files().filter(|file| file.kind == kind);
         let mut files: Vec<_> = files.map(|file| convert::file(&state, file)).collect();
         files.sort_by(|a, b| a.name.cmp(&b.name));

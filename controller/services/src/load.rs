@@ -1,8 +1,9 @@
 //! The Load service: the leader's queries go down to an agent, and its samples and wake-ups come up.
 
+pub(crate) mod convert;
+
 use std::collections::BTreeSet;
 
-use controller_api::convert::load;
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_ca::identity::known_node;
@@ -13,17 +14,16 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::DispatchApi;
-use crate::context::Context;
+use crate::Context;
 use crate::steering::propose;
 
 #[tonic::async_trait]
-impl Load for DispatchApi {
+impl Load for Context {
     async fn report_load(
         &self,
         request: Request<Streaming<v1::LoadReport>>,
     ) -> Reply<Responses<v1::LoadQuery>> {
-        let context = self.context.clone();
+        let context = self.clone();
         let node = known_node(&context.store, request.extensions())?;
         if !context.store.status().leading {
             return Err(ApiError::NotLeading.into());
@@ -47,7 +47,7 @@ async fn send_queries(context: &Context, node: NodeId, sender: &mpsc::Sender<Res
     while queries.changed().await.is_ok() {
         if let Some(query) = queries.borrow_and_update().get(&node) {
             // An agent that has not taken the last one needs no other.
-            let _ = sender.try_send(Ok(load::load_query(query)));
+            let _ = sender.try_send(Ok(convert::load_query(query)));
         }
     }
 }
@@ -60,7 +60,7 @@ async fn take_reports(context: &Context, node: NodeId, mut reports: Streaming<v1
             return;
         }
         if let Some(sample) = report.sample {
-            context.steering.take(&state, node, load::load_sample(sample));
+            context.steering.take(&state, node, convert::load_sample(sample));
         }
         let names: BTreeSet<&String> = report.wake.iter().collect();
         let wake_ups: Vec<_> =

@@ -12,9 +12,9 @@ use controller_volumes::api::data;
 use proto::v1;
 
 use super::one_off;
-use crate::context::Context;
+use crate::Context;
 
-pub(super) async fn create(
+pub async fn create(
     context: &Context,
     caller: &Caller,
     request: v1::CreateServiceRequest,
@@ -45,7 +45,7 @@ pub(super) async fn create(
     Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings })
 }
 
-pub(super) async fn update(
+pub async fn update(
     context: &Context,
     caller: &Caller,
     request: v1::UpdateServiceRequest,
@@ -125,7 +125,7 @@ fn port_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
     )
 }
 
-pub(super) async fn remove(
+pub async fn remove(
     context: &Context,
     caller: &Caller,
     request: &v1::RemoveServiceRequest,
@@ -139,7 +139,7 @@ pub(super) async fn remove(
     Ok(v1::RemoveServiceResponse {})
 }
 
-pub(super) fn get(
+pub fn get(
     context: &Context,
     caller: &Caller,
     request: &v1::GetServiceRequest,
@@ -149,7 +149,7 @@ pub(super) fn get(
     Ok(v1::GetServiceResponse { service: Some(shown(&state, caller, service)) })
 }
 
-pub(super) fn list(context: &Context, caller: &Caller) -> v1::ListServicesResponse {
+pub fn list(context: &Context, caller: &Caller) -> v1::ListServicesResponse {
     let state = context.store.state();
     let mut services: Vec<_> = state.services().map(|service| shown(&state, caller, service)).collect();
     let name = |service: &v1::Service| service.spec.as_ref().map(|spec| spec.name.clone());

@@ -9,12 +9,9 @@ use controller_base::clock::clock;
 use controller_core::Task;
 use proto::v1;
 
-use crate::context::Context;
+use crate::Context;
 
-pub(super) fn list(
-    context: &Context,
-    request: &v1::ListTasksRequest,
-) -> Result<v1::ListTasksResponse, ApiError> {
+pub fn list(context: &Context, request: &v1::ListTasksRequest) -> Result<v1::ListTasksResponse, ApiError> {
     let state = context.store.state();
     if !request.id.is_empty() {
         let task = request.id.parse().ok().and_then(|id| state.task(&id));

@@ -1,4 +1,4 @@
-//! The Stacks service. A change is planned and checked as a whole here; `crate::stack` carries it out.
+//! The Stacks service. A change is planned and checked as a whole here; `crate::deploy` carries it out.
 
 mod compose;
 mod content;
@@ -24,7 +24,7 @@ use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
+use crate::Context;
 
 pub(super) use self::plan::plan_updates;
 
@@ -37,7 +37,7 @@ const ATTEMPTS: usize = 10;
 
 /// Serves the Stacks service.
 #[derive(Clone, Debug)]
-pub(crate) struct StacksApi {
+pub struct StacksApi {
     context: Context,
     /// Held from choosing subnets and ports until they are in the log.
     allocating: Arc<Mutex<()>>,

@@ -25,7 +25,7 @@ use tracing::Instrument as _;
 
 use self::feed::Feed;
 use self::query::Query;
-use crate::context::Context;
+use crate::Context;
 
 /// Lines on their way to the caller; beyond them nodes are read no further.
 const BUFFERED_LINES: usize = 256;
@@ -35,7 +35,7 @@ type Batch = Vec<v1::ServiceLogsResponse>;
 type Sender = mpsc::Sender<Result<v1::ServiceLogsResponse, Status>>;
 pub(super) type Lines = BoxStream<'static, Result<v1::ServiceLogsResponse, Status>>;
 
-pub(super) async fn open(
+pub async fn open(
     context: &Context,
     caller: Caller,
     request: v1::ServiceLogsRequest,

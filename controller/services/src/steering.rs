@@ -12,13 +12,13 @@ use futures::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::context::Context;
+use crate::Context;
 
 const MAX_CONCURRENT_PROPOSALS: usize = 64;
 
 /// What the leader knows about load; clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Steering {
+pub struct Steering {
     memory: Arc<Mutex<Memory>>,
     queries: watch::Sender<BTreeMap<NodeId, Query>>,
 }
@@ -37,13 +37,15 @@ impl Memory {
     }
 }
 
-impl Steering {
-    pub(crate) fn new() -> Self {
+impl Default for Steering {
+    fn default() -> Self {
         let memory =
             Memory { core: steering::Steering::default(), clock: Clock::default(), began: Instant::now() };
         Self { memory: Arc::new(memory.into()), queries: watch::Sender::default() }
     }
+}
 
+impl Steering {
     pub(crate) fn explain(&self, service: &Service) -> Vec<String> {
         self.memory.lock().core.explain(service)
     }

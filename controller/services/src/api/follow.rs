@@ -1,4 +1,4 @@
-//! The checks and plans of a user's update, for a service that follows its tag (`crate::images`).
+//! The checks and plans of a user's update, for a service that follows its tag (`crate::follow`).
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use controller_core::{Command, Service, ServiceSpec};
 use controller_registry::api::trust;
 use controller_registry::{login, resolve};
 
-use crate::context::Context;
+use crate::Context;
 
 /// Stands for the user in the audit log and in a stack's revisions. No user can have this name.
 pub(crate) const USER: &str = "(follow)";

@@ -4,7 +4,7 @@ use container_spec::autoscale::Metric;
 use controller_core::steering::{CanaryCounts, Query, RouteLoad, Sample, TaskLoad};
 use proto::v1;
 
-pub fn load_query(query: &Query) -> v1::LoadQuery {
+pub(crate) fn load_query(query: &Query) -> v1::LoadQuery {
     let of_metric = |metric: &Metric| v1::TaskLoadQuery {
         task_id: String::new(),
         asks_connections: false,
@@ -20,7 +20,7 @@ pub fn load_query(query: &Query) -> v1::LoadQuery {
     v1::LoadQuery { asks_router: query.asks_router, tasks: tasks.collect() }
 }
 
-pub fn load_sample(sample: v1::LoadSample) -> Sample {
+pub(crate) fn load_sample(sample: v1::LoadSample) -> Sample {
     let route = |load: v1::RouteLoad| RouteLoad {
         requests_per_second: load.requests_per_second,
         concurrency: load.concurrency,

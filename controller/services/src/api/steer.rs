@@ -16,28 +16,15 @@ use proto::v1::steer_server::Steer;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
-
-/// Serves the Steer service.
-#[derive(Clone, Debug)]
-pub(crate) struct SteerApi {
-    context: Context,
-}
-
-impl SteerApi {
-    /// Serves from these parts.
-    pub(crate) fn new(context: Context) -> Self {
-        Self { context }
-    }
-}
+use crate::Context;
 
 #[tonic::async_trait]
-impl Steer for SteerApi {
+impl Steer for Context {
     async fn list_revisions(
         &self,
         request: Request<v1::ListRevisionsRequest>,
     ) -> Reply<v1::ListRevisionsResponse> {
-        let state = self.context.store.state();
+        let state = self.store.state();
         let mut revisions = convert::revisions(find_service(&state, &request.get_ref().service)?);
         if !Caller::of(request.extensions())?.sees_env(&state) {
             revisions.iter_mut().for_each(redact::revision);
@@ -50,7 +37,7 @@ impl Steer for SteerApi {
         request: Request<v1::RollBackServiceRequest>,
     ) -> Reply<v1::RollBackServiceResponse> {
         let caller = Caller::of(request.extensions())?;
-        let store = &self.context.store;
+        let store = &self.store;
         let state = store.state();
         let mut request = request.into_inner();
         let service = find_service(&state, &request.service)?;
@@ -60,8 +47,7 @@ impl Steer for SteerApi {
             let previous = service.previous_spec.as_ref().map(|old| convert::spec_to_wire(&old.spec));
             access::check_spec(&state, &caller, previous.as_ref(), None)?;
             if let Some(previous) = &service.previous_spec {
-                trust::admit_rollback(&self.context.registry, &previous.spec, previous.digest.as_deref())
-                    .await?;
+                trust::admit_rollback(&self.registry, &previous.spec, previous.digest.as_deref()).await?;
             }
             // The specification that was checked: an older version is refused anyway, and a future one must be too.
             request.restore_at_version = request.restore_at_version.min(service.version);
@@ -72,7 +58,7 @@ impl Steer for SteerApi {
                 warnings = controller_core::volume::plan::keep_data(&state, &service.spec, &mut spec);
             }
             access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
-            trust::admit_rollback(&self.context.registry, &spec, revision.template.digest.as_deref()).await?;
+            trust::admit_rollback(&self.registry, &spec, revision.template.digest.as_deref()).await?;
             // The revision that was checked, also if another change comes first.
             request.to = revision.spec_version;
             with_its_data = (!warnings.is_empty()).then(|| Command::UpdateService {
@@ -99,7 +85,7 @@ impl Steer for SteerApi {
         request: Request<v1::PromoteServiceRequest>,
     ) -> Reply<v1::PromoteServiceResponse> {
         let caller = Caller::of(request.extensions())?;
-        let store = &self.context.store;
+        let store = &self.store;
         let state = store.state();
         let service = find_service(&state, &request.get_ref().service)?;
         let id = service.id;
@@ -116,7 +102,7 @@ impl Steer for SteerApi {
         request: Request<v1::RebalanceServiceRequest>,
     ) -> Reply<v1::RebalanceServiceResponse> {
         let caller = Caller::of(request.extensions())?;
-        let store = &self.context.store;
+        let store = &self.store;
         let name = request.into_inner().service;
         let (id, tasks) = misplaced(store.state(), &name).await?;
         let moves = u32::try_from(tasks.len()).unwrap_or(u32::MAX);
@@ -130,9 +116,9 @@ impl Steer for SteerApi {
     }
 
     async fn plan_service(&self, request: Request<v1::PlanServiceRequest>) -> Reply<v1::PlanServiceResponse> {
-        let state = self.context.store.state();
+        let state = self.store.state();
         let caller = Caller::of(request.extensions())?;
-        let command = planned(&self.context, &state, &caller, request.into_inner()).await?;
+        let command = planned(self, &state, &caller, request.into_inner()).await?;
         // Of a large service this takes a while.
         let worked_out = tokio::task::spawn_blocking(move || {
             let foreseen = forecast(&state, &command, clock()).map_err(ProposeError::Refused)?;
@@ -146,7 +132,7 @@ impl Steer for SteerApi {
         &self,
         request: Request<v1::ExplainServiceRequest>,
     ) -> Reply<v1::ExplainServiceResponse> {
-        let state = self.context.store.state();
+        let state = self.store.state();
         let name = request.into_inner().service;
         let service = find_service(&state, &name)?;
         let told = explain::explain(&state, &service.id, clock())
@@ -164,14 +150,14 @@ impl Steer for SteerApi {
             slots: told.slots.into_iter().map(slot).collect(),
             nodes: told.nodes.into_iter().map(node).collect(),
             volumes: told.volumes,
-            scaling: self.context.steering.explain(service),
+            scaling: self.steering.explain(service),
         }))
     }
 
     async fn update_node(&self, request: Request<v1::UpdateNodeRequest>) -> Reply<v1::UpdateNodeResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let store = &self.context.store;
+        let store = &self.store;
         let id = find_node(&store.state(), &request.node)?.id;
         if !request.remove_labels.is_empty() || !request.set_labels.is_empty() {
             access::check_node_labels(&store.state(), &caller)?;
@@ -191,13 +177,13 @@ impl Steer for SteerApi {
     async fn remove_node(&self, request: Request<v1::RemoveNodeRequest>) -> Reply<v1::RemoveNodeResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let state = self.context.store.state();
+        let state = self.store.state();
         let node = find_node(&state, &request.node)?;
         state
             .check_node_removal(node, request.force)
             .map_err(|why| ApiError::from(ProposeError::Refused(why)))?;
         let command = Command::RemoveNode { id: node.id, force: request.force, at: clock() };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveNodeResponse {}))
     }
 
@@ -207,7 +193,7 @@ impl Steer for SteerApi {
     ) -> Reply<v1::SetLostAfterResponse> {
         let caller = Caller::of(request.extensions())?;
         let command = Command::SetLostAfter { seconds: request.into_inner().seconds };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetLostAfterResponse {}))
     }
 
@@ -217,18 +203,14 @@ impl Steer for SteerApi {
     ) -> Reply<v1::SetStrictDefaultsResponse> {
         let caller = Caller::of(request.extensions())?;
         let command = Command::SetStrictDefaults { strict: request.into_inner().strict };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetStrictDefaultsResponse {}))
     }
 
     async fn set_underlay(&self, request: Request<v1::SetUnderlayRequest>) -> Reply<v1::SetUnderlayResponse> {
         let caller = Caller::of(request.extensions())?;
         let change = convert::underlay::change(request.get_ref()).map_err(ApiError::from)?;
-        self.context
-            .store
-            .propose_as(&caller, Command::ChangeUnderlay(change))
-            .await
-            .map_err(ApiError::from)?;
+        self.store.propose_as(&caller, Command::ChangeUnderlay(change)).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetUnderlayResponse {}))
     }
 
@@ -238,7 +220,7 @@ impl Steer for SteerApi {
     ) -> Reply<v1::SetCertificateExpiryResponse> {
         let caller = Caller::of(request.extensions())?;
         let command = Command::SetAbsence { hours: request.into_inner().hours };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetCertificateExpiryResponse {}))
     }
 }

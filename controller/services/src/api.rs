@@ -1,0 +1,11 @@
+//! The calls with which users manage services, stacks, secrets and configs.
+
+pub(crate) mod file;
+pub(crate) mod follow;
+pub mod log;
+mod one_off;
+pub mod service;
+pub mod stack;
+pub(crate) mod steer;
+pub mod task;
+pub mod watch;
