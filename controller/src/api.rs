@@ -2,13 +2,11 @@
 //! only hands each call to the resource it is about; authorisation happened
 //! before (`server/access.rs`), conversion and errors have modules of their own.
 
-mod event;
-pub(crate) mod observe;
-pub(crate) mod usage;
 pub(crate) mod user;
 
 use controller_base::caller::Caller;
 use controller_membership::api::{cluster, node, token};
+use controller_monitoring::api::journal;
 use controller_overlay::api;
 use controller_services::api::{log, service, task, watch};
 use proto::v1::control_server::Control;
@@ -92,7 +90,7 @@ impl Control for ControlApi {
         &self,
         request: Request<v1::WatchEventsRequest>,
     ) -> Reply<Responses<v1::WatchEventsResponse>> {
-        Ok(Response::new(event::open(&self.context, request.into_inner())))
+        Ok(Response::new(journal::open(&self.context.monitoring, request.into_inner())))
     }
 
     async fn service_logs(

@@ -12,13 +12,10 @@ use controller_overlay::node_health;
 use controller_routes::certificates::Acknowledgements;
 use controller_services::leader::LeaderHandle;
 
-use crate::alerts::ReceiverErrors;
-use crate::events::Events;
-use crate::usage::Usage;
-
 /// What every call has at hand; clones are cheap.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
+    pub(crate) monitoring: controller_monitoring::Context,
     pub(crate) services: controller_services::Context,
     pub(crate) membership: controller_membership::Context,
     pub(crate) overlay: controller_overlay::Context,
@@ -33,9 +30,6 @@ pub(crate) struct Context {
     pub(crate) observations: node_health::Observations,
     pub(crate) pools: Arc<NetworkPools>,
     pub(crate) challenges: Acknowledgements,
-    pub(crate) events: Events,
-    pub(crate) receiver_errors: ReceiverErrors,
-    pub(crate) usage: Usage,
     pub(crate) closing: Closing,
 }
 

@@ -15,16 +15,10 @@
 //! any decision about them (the core's).
 #![forbid(unsafe_code)]
 
-mod alerts;
 pub mod api;
 pub mod config;
 mod context;
 pub mod data_dir;
 pub mod dispatch;
-pub mod events;
-pub mod health;
-mod prometheus;
 pub mod server;
 pub mod shutdown;
-mod status;
-mod usage;

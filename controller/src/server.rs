@@ -21,6 +21,7 @@ use controller_ca::{Ca, CaError};
 use controller_consensus::own::Own;
 use controller_consensus::store::Store;
 use controller_core::NetworkPools;
+use controller_monitoring::usage::Usage;
 use controller_overlay::node_health;
 use controller_routes::certificates;
 use controller_services::leader::LeaderHandle;
@@ -42,7 +43,6 @@ use crate::api::ControlApi;
 use crate::api::user::UsersApi;
 use crate::context::Context;
 use crate::dispatch::DispatchApi;
-use crate::usage::Usage;
 
 pub use self::dashboard::DashboardListener;
 
@@ -193,7 +193,21 @@ pub async fn serve(
         closing: closing.clone(),
     };
     features.push(controller_services::feature(&services));
+    let monitoring = controller_monitoring::Context {
+        store: store.clone(),
+        ca: ca.clone(),
+        nodes: nodes.clone(),
+        controllers: controllers.clone(),
+        observations: observations.clone(),
+        observer: Arc::new(services.clone()),
+        usage: Usage::open(&history_dir.join("usage")),
+        events: watch::Sender::default(),
+        receiver_errors: Arc::default(),
+        closing: closing.clone(),
+    };
+    features.push(controller_monitoring::feature(&monitoring, &history_dir, metrics));
     let context = Context {
+        monitoring: monitoring.clone(),
         services: services.clone(),
         membership: membership.clone(),
         overlay: overlay.clone(),
@@ -209,18 +223,9 @@ pub async fn serve(
         pools,
         observations,
         challenges,
-        events: watch::Sender::default(),
-        receiver_errors: Arc::default(),
-
-        usage: Usage::open(&history_dir.join("usage")),
 
         closing: closing.clone(),
     };
-    let events =
-        crate::events::run(context.clone(), history_dir.join(format!("events-{}", context.ca.cluster_id())));
-    let alerts = crate::alerts::run(context.clone());
-    let usage = crate::usage::run(context.clone());
-    let metrics = crate::prometheus::serve(metrics, context.clone());
     let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
     let services = features.iter().flat_map(|feature| feature.services.clone());
     let routes = proto::routes(logins.add_to(routes(context.clone())), services);
@@ -241,10 +246,6 @@ pub async fn serve(
         result = &mut server => return Ok(result?),
         () = shutdown => {}
         _ = loops.next() => {}
-        () = events => {}
-        () = alerts => {}
-        () = usage => {}
-        () = metrics => {}
         () = dashboard => {}
     }
     close.send_replace(true);
@@ -258,11 +259,7 @@ pub async fn serve(
 /// All gRPC services. `access.rs` says who may call them.
 fn routes(context: Context) -> Routes {
     let agents = DispatchApi::new(context.clone());
-    let routes = crate::api::usage::add_to(
-        proto::reflection::add_to(Routes::default(), v1::Daemon::Controller),
-        &context,
-    );
-    let routes = crate::api::observe::add_to(routes, &context);
+    let routes = proto::reflection::add_to(Routes::default(), v1::Daemon::Controller);
     proto::routes(
         routes,
         [

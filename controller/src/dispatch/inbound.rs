@@ -51,7 +51,7 @@ pub(super) async fn run(
                 context.leader.heard(node);
                 context.leader.report(node, statuses);
             }
-            Some(Up::Usage(sample)) => context.usage.receive(&context.store.state(), node, sample),
+            Some(Up::Usage(sample)) => context.monitoring.usage.receive(&context.store.state(), node, sample),
             Some(Up::Health(report)) => observation.lock().report = Some(convert::underlay::bounded(report)),
             Some(Up::Register(_)) => {
                 return Err(ApiError::Protocol("a session has one Register, its first message").into());

@@ -12,6 +12,7 @@ use controller_consensus::store::settled;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::control::{HEARTBEAT, LEASE};
 use controller_core::{Cluster, Command, NodeDescription, NodeId, State};
+use controller_monitoring::usage;
 use controller_volumes::{inventory, protection};
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
@@ -93,7 +94,7 @@ async fn run(
     let name = admit(context, node, description).await?;
     // Before the node is told anything that follows from stale records.
     protection::record(&context.volumes, ProtectionChange::Inventory { node, inventory }).await?;
-    context.usage.set_metrics_address(&context.store.state(), node, metrics_address);
+    context.monitoring.usage.set_metrics_address(&context.store.state(), node, metrics_address);
     let lease = context.store.state().cluster().map_or(LEASE, Cluster::lease);
     let welcome = v1::Welcome {
         node_id: node.to_string(),
@@ -101,7 +102,7 @@ async fn run(
         heartbeat_ms: milliseconds(HEARTBEAT.min(lease / 3)),
         lease_ms: milliseconds(lease),
         controllers: addresses(&context.store.state()),
-        usage_interval_ms: milliseconds(crate::usage::INTERVAL),
+        usage_interval_ms: milliseconds(usage::INTERVAL),
         takes_health: true,
     };
     let welcome = v1::SessionResponse { message: Some(Down::Welcome(welcome)) };

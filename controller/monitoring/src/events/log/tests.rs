@@ -3,7 +3,7 @@
 use super::*;
 
 /// Two events of about 2 KB each.
-pub(in crate::events) fn change(version: u64) -> Vec<v1::ClusterEvent> {
+pub(crate) fn change(version: u64) -> Vec<v1::ClusterEvent> {
     let event = |offset| v1::ClusterEvent {
         position: Some(v1::EventPosition { version, offset }),
         at_ms: version * 10,
@@ -14,7 +14,7 @@ pub(in crate::events) fn change(version: u64) -> Vec<v1::ClusterEvent> {
     vec![event(0), event(1)]
 }
 
-pub(in crate::events) fn names(log: &EventLog, mut after: Position) -> Vec<String> {
+pub(crate) fn names(log: &EventLog, mut after: Position) -> Vec<String> {
     let mut names = Vec::new();
     loop {
         let page = log.page(after, u64::MAX);

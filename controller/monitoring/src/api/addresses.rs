@@ -10,8 +10,7 @@ use proto::v1;
 use proto::v1::container_ports_client::ContainerPortsClient;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::context::Context;
-use crate::status;
+use crate::{Context, status};
 
 /// How long a program that has just started may take to listen.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -36,11 +36,11 @@ use self::history::History;
 use self::live::Live;
 use self::query::{Query, TIERS};
 use self::sums::Sample;
-use crate::context::Context;
+use crate::Context;
 
 const INTERVAL_MS: u64 = 10_000;
 /// Between two samples of an agent, and two rounds of the leader.
-pub(crate) const INTERVAL: Duration = Duration::from_millis(INTERVAL_MS);
+pub const INTERVAL: Duration = Duration::from_millis(INTERVAL_MS);
 /// How many rounds a new leader waits for samples of all nodes. An older agent never sends one.
 const WARM_UP_ROUNDS: u64 = 2;
 
@@ -85,7 +85,7 @@ impl Round {
 
 /// This controller's knowledge of usage; clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Usage(Arc<Shared>);
+pub struct Usage(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -104,12 +104,12 @@ struct Shared {
 
 impl Usage {
     /// Touches no file yet.
-    pub(crate) fn open(directory: &Path) -> Self {
+    pub fn open(directory: &Path) -> Self {
         Self(Arc::new(Shared { directory: directory.to_owned(), ..Shared::default() }))
     }
 
     /// Takes a sample from a node's session.
-    pub(crate) fn receive(&self, state: &State, node: NodeId, sample: v1::UsageSample) {
+    pub fn receive(&self, state: &State, node: NodeId, sample: v1::UsageSample) {
         if let Some(node) = state.node(&node) {
             let sample = Sample::check(state, node, sample);
             self.0.live.lock().receive(node.id, sample);
@@ -117,7 +117,7 @@ impl Usage {
     }
 
     /// Notes where a node's agent serves Prometheus metrics, and forgets the nodes that have left.
-    pub(crate) fn set_metrics_address(&self, state: &State, node: NodeId, address: Option<SocketAddr>) {
+    pub fn set_metrics_address(&self, state: &State, node: NodeId, address: Option<SocketAddr>) {
         self.0.metrics_addresses.send_modify(|known| {
             let known = known.get_or_insert_default();
             known.retain(|id, _| *id != node && state.node(id).is_some());

@@ -28,7 +28,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use self::file::EventFile;
-use crate::context::Context;
+use crate::Context;
 
 pub(crate) use self::filter::Filter;
 pub(crate) use self::log::{EventLog, Position};
@@ -39,7 +39,7 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 const COPY_ATTEMPTS: usize = 10;
 
 /// The shared log; subscribers hear when it grows.
-pub(crate) type Events = watch::Sender<EventLog>;
+pub type Events = watch::Sender<EventLog>;
 
 /// Keeps the log and its file up to date, for as long as it is polled.
 pub(crate) async fn run(context: Context, path: PathBuf) {

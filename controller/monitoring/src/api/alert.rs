@@ -14,7 +14,7 @@ use proto::v1::alerts_server::Alerts;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use super::ObserveApi;
+use crate::Context;
 use crate::alerts::{self, Endpoint};
 
 const MAX_NAME_BYTES: usize = 63;
@@ -24,9 +24,9 @@ const MAX_SILENCE_SECONDS: u64 = 366 * 24 * 3600;
 const MAX_INTERVAL_SECONDS: u32 = 24 * 3600;
 const DEFAULT_INTERVAL_SECONDS: u32 = 60;
 
-impl ObserveApi {
+impl Context {
     async fn change(&self, caller: &Caller, change: AlertChange) -> Result<(), ApiError> {
-        match self.0.store.propose_as(caller, Command::ChangeAlerts { change, at: clock() }).await {
+        match self.store.propose_as(caller, Command::ChangeAlerts { change, at: clock() }).await {
             Ok(_) => Ok(()),
             // Not a field of a service's specification, as it would be reported.
             Err(ProposeError::Refused(Refusal::Invalid(field))) => Err(ApiError::Field(field)),
@@ -52,7 +52,7 @@ impl ObserveApi {
         Ok(Receiver {
             kind,
             host: endpoint.host(),
-            endpoint: endpoint.seal(&self.0.ca, &wire.name)?,
+            endpoint: endpoint.seal(&self.ca, &wire.name)?,
             min_severity: if is_critical { Severity::Critical } else { Severity::Warning },
             interval_seconds,
             name: wire.name,
@@ -61,12 +61,12 @@ impl ObserveApi {
 }
 
 #[tonic::async_trait]
-impl Alerts for ObserveApi {
+impl Alerts for Context {
     async fn list_alerts(&self, _: Request<v1::ListAlertsRequest>) -> Reply<v1::ListAlertsResponse> {
-        let state = self.0.store.state();
+        let state = self.store.state();
         let alerting = state.alerting();
         let now = clock();
-        let errors = self.0.receiver_errors.lock().clone();
+        let errors = self.receiver_errors.lock().clone();
         let receivers =
             alerting.receivers.values().map(|one| receiver_to_wire(one, errors.get(&one.name).cloned()));
         let silences = alerting.silences.iter().filter(|(_, silence)| now < silence.until);
@@ -100,7 +100,7 @@ impl Alerts for ObserveApi {
         request: Request<v1::TestReceiversRequest>,
     ) -> Reply<v1::TestReceiversResponse> {
         let names = request.into_inner().names;
-        let state = self.0.store.state();
+        let state = self.store.state();
         let known = &state.alerting().receivers;
         if let Some(name) = names.iter().find(|name| !known.contains_key(*name)) {
             return Err(ApiError::not_found("receiver", name).into());
@@ -112,8 +112,7 @@ impl Alerts for ObserveApi {
         }
         let mut tests = Vec::new();
         for receiver in known.values().filter(|one| names.is_empty() || names.contains(&one.name)) {
-            tests
-                .push(async move { receiver_to_wire(receiver, alerts::test(&self.0, receiver).await.err()) });
+            tests.push(async move { receiver_to_wire(receiver, alerts::test(self, receiver).await.err()) });
         }
         Ok(Response::new(v1::TestReceiversResponse { receivers: futures::future::join_all(tests).await }))
     }
@@ -137,11 +136,11 @@ impl Alerts for ObserveApi {
                 );
             }
         }
-        let user = caller.user(&self.0.store.state()).map_or(ADMIN, |user| &user.name).to_owned();
+        let user = caller.user(&self.store.state()).map_or(ADMIN, |user| &user.name).to_owned();
         let until = clock().plus(Duration::from_secs(duration_seconds));
         let silence = Silence { check, object, until, comment, user };
         self.change(&caller, AlertChange::Silence(silence.clone())).await?;
-        let state = self.0.store.state();
+        let state = self.store.state();
         let stored = state.alerting().silences.iter().rfind(|(_, stored)| **stored == silence);
         let silence = silence_to_wire(stored.map_or(0, |(id, _)| *id), silence);
         Ok(Response::new(v1::CreateSilenceResponse { silence: Some(silence) }))

@@ -15,7 +15,7 @@ use metrics::{Histogram, Labels, Metrics, Router};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::context::Context;
+use crate::Context;
 
 /// It never returns.
 pub(crate) async fn serve(listener: Option<TcpListener>, context: Context) {

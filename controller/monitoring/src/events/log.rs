@@ -54,7 +54,7 @@ impl Entry {
 
 /// All events after [`Self::start`], up to [`Self::version`].
 #[derive(Debug, Default)]
-pub(crate) struct EventLog {
+pub struct EventLog {
     entries: VecDeque<Entry>,
     bytes: usize,
     start: Position,

@@ -6,9 +6,9 @@ use proto::{Responses, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::context::Context;
+use crate::Context;
 
-pub(super) fn open(context: &Context, request: v1::WatchEventsRequest) -> Responses<v1::WatchEventsResponse> {
+pub fn open(context: &Context, request: v1::WatchEventsRequest) -> Responses<v1::WatchEventsResponse> {
     let (sender, answers) = mpsc::channel(1);
     let context = context.clone();
     tokio::spawn(async move {

@@ -9,7 +9,7 @@ use controller_core::State;
 use controller_core::health::{self, Observed, Traffic};
 use proto::v1;
 
-use crate::context::Context;
+use crate::Context;
 
 /// The time over which requests are counted.
 const WINDOW: Duration = Duration::from_secs(60);
@@ -48,6 +48,6 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
         nodes: context.observations.all(),
         ..Observed::default()
     };
-    context.services.observe(&mut observed);
+    context.observer.observe(&mut observed);
     observed
 }

@@ -3,6 +3,8 @@
 mod addresses;
 mod alert;
 mod event;
+pub mod journal;
+pub(crate) mod usage;
 
 use std::collections::BTreeSet;
 
@@ -16,40 +18,21 @@ use controller_overlay::node_health;
 use futures::StreamExt as _;
 use proto::v1::cluster_status_server::ClusterStatus;
 use proto::{Reply, Responses, v1};
-use tonic::service::Routes;
 use tonic::{Request, Response};
 
-use crate::context::Context;
-use crate::status;
-
-/// Serves ClusterStatus, EventFeed and Alerts.
-#[derive(Clone, Debug)]
-struct ObserveApi(Context);
-
-/// Adds the three services to `routes`.
-pub(crate) fn add_to(routes: Routes, context: &Context) -> Routes {
-    let api = ObserveApi(context.clone());
-    proto::routes(
-        routes,
-        [
-            v1::cluster_status_server::service(api.clone()),
-            v1::event_feed_server::service(api.clone()),
-            v1::alerts_server::service(api),
-        ],
-    )
-}
+use crate::{Context, status};
 
 #[tonic::async_trait]
-impl ClusterStatus for ObserveApi {
+impl ClusterStatus for Context {
     async fn get_status(&self, _: Request<v1::GetStatusRequest>) -> Reply<v1::GetStatusResponse> {
-        let state = self.0.store.state();
-        let findings = status::findings(&self.0);
+        let state = self.store.state();
+        let findings = status::findings(self);
         let of_type = |kind: &'static str| findings.iter().filter(move |finding| finding.object_type == kind);
         let troubled = of_type("service").filter(|finding| finding.severity() > v1::Severity::Info);
         let troubled: BTreeSet<&str> = troubled.map(|finding| finding.object.as_str()).collect();
         let standing = state.services().filter(|service| !service.spec.mode.is_job());
         let replicas: Vec<Replicas<'_>> = standing.map(|service| Replicas::of(&state, service)).collect();
-        let is_stale = self.0.store.status().leader.is_none();
+        let is_stale = self.store.status().leader.is_none();
         let controllers = state.controllers().count();
         let reachable = if is_stale { 1 } else { controllers.saturating_sub(of_type("controller").count()) };
         let services = state.services().count();
@@ -72,22 +55,21 @@ impl ClusterStatus for ObserveApi {
         request: Request<v1::GetNodeHealthRequest>,
     ) -> Reply<v1::GetNodeHealthResponse> {
         let v1::GetNodeHealthRequest { node, wait } = request.into_inner();
-        let id = find::node(&self.0.store.state(), &node)?.id;
-        Ok(Response::new(node_health::describe(&self.0.store, &self.0.observations, id, wait).await))
+        let id = find::node(&self.store.state(), &node)?.id;
+        Ok(Response::new(node_health::describe(&self.store, &self.observations, id, wait).await))
     }
 
     async fn explain_addresses(
         &self,
         request: Request<v1::ExplainAddressesRequest>,
     ) -> Reply<v1::ExplainAddressesResponse> {
-        let warnings =
-            addresses::explain(&self.0, &request.into_inner().services.into_iter().collect()).await;
+        let warnings = addresses::explain(self, &request.into_inner().services.into_iter().collect()).await;
         Ok(Response::new(v1::ExplainAddressesResponse { warnings }))
     }
 
     async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Reply<v1::GetCallerResponse> {
         let caller = Caller::of(request.extensions())?;
-        let state = self.0.store.state();
+        let state = self.store.state();
         let known = caller.user(&state);
         let user = v1::User {
             id: caller.id().to_owned(),
@@ -104,7 +86,7 @@ impl ClusterStatus for ObserveApi {
         &self,
         _: Request<v1::WatchChangesRequest>,
     ) -> Reply<Responses<v1::WatchChangesResponse>> {
-        let Context { store, closing, .. } = self.0.clone();
+        let Context { store, closing, .. } = self.clone();
         let later = futures::stream::unfold(store.changes(), |mut changes| async {
             settled(&mut changes).await.ok()?;
             changes.mark_unchanged();
@@ -122,7 +104,7 @@ impl ClusterStatus for ObserveApi {
         request: Request<v1::FollowClusterEventsRequest>,
     ) -> Reply<Responses<v1::FollowClusterEventsResponse>> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(event::follow(&self.0, caller, request.into_inner())?))
+        Ok(Response::new(event::follow(self, caller, request.into_inner())?))
     }
 }
 

@@ -4,16 +4,24 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_ca::node_client::Destination;
 use controller_core::Controller;
+use futures::StreamExt as _;
+use proto::Streaming;
+use proto::v1::usage_client::UsageClient;
+use proto::v1::usage_feed_client::UsageFeedClient;
 use proto::v1::{self, UsageKind};
 use tokio::time::{sleep, timeout};
+use tonic::metadata::MetadataValue;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
 
 use super::figures::Point;
 use super::query::TIERS;
 use super::{INTERVAL, INTERVAL_MS, Key, Round};
-use crate::api::usage::{Peer, PeerError};
-use crate::context::Context;
+use crate::Context;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
@@ -130,5 +138,38 @@ pub(super) fn tier_request(key: &Key, tier: usize, since_ms: u64, now_ms: u64) -
         since_ms: start,
         until_ms: end - INTERVAL_MS,
         max_points: u32::try_from((end - start) / tier.step_ms).unwrap_or(0),
+    }
+}
+
+const PEER_TIMEOUT: Duration = Duration::from_secs(30);
+
+const MAX_FEED_MESSAGE_BYTES: usize = 32 << 20;
+
+/// Why a call of another controller failed.
+pub(crate) type PeerError = Status;
+
+/// Another controller.
+#[derive(Debug)]
+pub(crate) struct Peer(Channel);
+
+impl Peer {
+    pub(crate) fn new(context: &Context, controller: &Controller) -> Result<Self, ApiError> {
+        Ok(Self(context.controllers.channel(&Destination::of_controller(controller))?))
+    }
+
+    pub(crate) async fn follow(self) -> Result<Streaming<v1::FollowUsageResponse>, PeerError> {
+        let mut client = UsageFeedClient::new(self.0).max_decoding_message_size(MAX_FEED_MESSAGE_BYTES);
+        Ok(client.follow_usage(v1::FollowUsageRequest {}).await?.into_inner())
+    }
+
+    /// From its own files, also if it does not lead.
+    pub(crate) async fn history(
+        &self,
+        request: v1::GetUsageHistoryRequest,
+    ) -> Result<v1::GetUsageHistoryResponse, PeerError> {
+        let mut request = Request::new(request);
+        request.metadata_mut().insert("roadstead-stale", MetadataValue::from_static("1"));
+        request.set_timeout(PEER_TIMEOUT);
+        Ok(UsageClient::new(self.0.clone()).get_usage_history(request).await?.into_inner())
     }
 }

@@ -19,8 +19,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
 use self::endpoint::SendError;
-use crate::context::Context;
-use crate::status;
+use crate::{Context, status};
 
 pub(crate) use self::endpoint::Endpoint;
 
@@ -31,7 +30,7 @@ const MAX_RETRY: Duration = Duration::from_secs(60);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why the last request to a receiver failed, by its name.
-pub(crate) type ReceiverErrors = Arc<Mutex<BTreeMap<String, String>>>;
+pub type ReceiverErrors = Arc<Mutex<BTreeMap<String, String>>>;
 
 /// Runs for as long as it is polled.
 pub(crate) async fn run(context: Context) {

@@ -15,8 +15,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::ObserveApi;
-use crate::context::Context;
+use crate::Context;
 use crate::events::{Filter, Position};
 
 /// How often a quiet stream looks whether it has to end.
@@ -92,10 +91,10 @@ async fn send(
 }
 
 #[tonic::async_trait]
-impl EventFeed for ObserveApi {
+impl EventFeed for Context {
     async fn copy_events(&self, request: Request<v1::CopyEventsRequest>) -> Reply<Responses<Page>> {
         let v1::CopyEventsRequest { after_version, until_version } = request.into_inner();
-        let log = self.0.events.clone();
+        let log = self.events.clone();
         if !log.borrow().covers(until_version) {
             return Err(Status::unavailable("this controller does not have those events"));
         }
