@@ -19,6 +19,5 @@ pub mod api;
 pub mod config;
 mod context;
 pub mod data_dir;
-pub mod dispatch;
 pub mod server;
 pub mod shutdown;

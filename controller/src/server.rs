@@ -42,14 +42,11 @@ use self::lead::LeadLayer;
 use crate::api::ControlApi;
 use crate::api::user::UsersApi;
 use crate::context::Context;
-use crate::dispatch::DispatchApi;
 
 pub use self::dashboard::DashboardListener;
 
 /// Calls at a time on one connection: another controller passes on those of many.
 const STREAMS: u32 = 8192;
-/// The largest report of an agent, in bytes: 1,000 statuses with long errors.
-const REPORT_MAX: usize = 16 << 20;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Why the server ended, or never began.
@@ -206,6 +203,18 @@ pub async fn serve(
         closing: closing.clone(),
     };
     features.push(controller_monitoring::feature(&monitoring, &history_dir, metrics));
+    let dispatch = controller_dispatch::Context {
+        store: store.clone(),
+        ca: ca.clone(),
+        nodes: nodes.clone(),
+        leader: leader.clone(),
+        observations: observations.clone(),
+        challenges: challenges.clone(),
+        usage: monitoring.usage.clone(),
+        volumes: volumes.clone(),
+        closing: closing.clone(),
+    };
+    features.push(controller_dispatch::feature(&dispatch));
     let context = Context {
         monitoring: monitoring.clone(),
         services: services.clone(),
@@ -258,13 +267,11 @@ pub async fn serve(
 
 /// All gRPC services. `access.rs` says who may call them.
 fn routes(context: Context) -> Routes {
-    let agents = DispatchApi::new(context.clone());
     let routes = proto::reflection::add_to(Routes::default(), v1::Daemon::Controller);
     proto::routes(
         routes,
         [
             v1::control_server::service(ControlApi::new(context.clone())),
-            v1::dispatch_server::service(agents.clone()).max_decoding_message_size(REPORT_MAX),
             v1::users_server::service(UsersApi::new(context.clone())),
         ],
     )

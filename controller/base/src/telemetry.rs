@@ -12,7 +12,7 @@ pub fn start() -> Telemetry {
         // raft-engine warns about the zeros that a killed process leaves in the log; our own scan reports what matters.
         quiet: "raft_engine=error",
         // An agent's session lasts for days.
-        untraced: "raft_engine=off,controller::dispatch::session=off",
+        untraced: "raft_engine=off,controller_dispatch::session=off",
         show_target: false,
     })
 }

@@ -10,7 +10,7 @@ use controller_core::{Command, NodeDescription, NodeId, underlay};
 use controller_overlay::node_health::Observation;
 use parking_lot::Mutex;
 
-use crate::context::Context;
+use crate::Context;
 
 /// Between two calls to a node that answers.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -19,7 +19,7 @@ const RETRY: Duration = Duration::from_secs(3);
 const MAX_FAILURES: u32 = 2;
 
 /// Adds what an agent cannot know of itself. Its session comes from `source`, which the agent knows as `local`.
-pub(super) fn complete(
+pub(crate) fn complete(
     context: &Context,
     id: NodeId,
     description: &mut NodeDescription,
@@ -45,7 +45,7 @@ pub(super) fn complete(
 }
 
 /// Calls the node back from time to time.
-pub(super) async fn watch(context: &Context, id: NodeId, observation: &Mutex<Observation>) -> Infallible {
+pub(crate) async fn watch(context: &Context, id: NodeId, observation: &Mutex<Observation>) -> Infallible {
     let current = || {
         context
             .store

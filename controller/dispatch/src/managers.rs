@@ -4,7 +4,7 @@
 use controller_core::{NodeId, State};
 use proto::v1;
 
-pub(super) fn for_node(state: &State, node: &NodeId) -> v1::Managers {
+pub(crate) fn for_node(state: &State, node: &NodeId) -> v1::Managers {
     let controllers = state.controllers().map(|controller| v1::ManagerAddress {
         number: controller.number,
         address: controller.address.clone(),

@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 
 use super::round::Round;
 use super::session::Sender;
-use crate::context::Context;
+use crate::Context;
 
 /// The shortest pause after a turn. Changes during it become one message.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -29,7 +29,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_millis(80);
 
 /// Runs until the agent is gone (`Ok`) or may not be served any more.
-pub(super) async fn run(
+pub(crate) async fn run(
     context: &Context,
     node: NodeId,
     serial: u64,

@@ -23,9 +23,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status};
 use tracing::Instrument as _;
 
-use super::registry::{Registration, Sessions};
 use super::{inbound, outbound, reach};
-use crate::context::Context;
+use crate::Context;
+use crate::sessions::{Registration, Sessions};
 
 /// How long an agent may take to register.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,9 +33,9 @@ const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 const BUFFERED: usize = 4;
 
 /// The way down to the agent.
-pub(super) type Sender = mpsc::Sender<Result<v1::SessionResponse, Status>>;
+pub(crate) type Sender = mpsc::Sender<Result<v1::SessionResponse, Status>>;
 
-pub(super) fn open(
+pub(crate) fn open(
     context: &Context,
     sessions: &Arc<Sessions>,
     node: NodeId,
@@ -94,7 +94,7 @@ async fn run(
     let name = admit(context, node, description).await?;
     // Before the node is told anything that follows from stale records.
     protection::record(&context.volumes, ProtectionChange::Inventory { node, inventory }).await?;
-    context.monitoring.usage.set_metrics_address(&context.store.state(), node, metrics_address);
+    context.usage.set_metrics_address(&context.store.state(), node, metrics_address);
     let lease = context.store.state().cluster().map_or(LEASE, Cluster::lease);
     let welcome = v1::Welcome {
         node_id: node.to_string(),

@@ -24,14 +24,14 @@ struct Table {
 
 /// The sessions of this controller.
 #[derive(Debug, Default)]
-pub(super) struct Sessions {
+pub(crate) struct Sessions {
     table: Mutex<Table>,
     round: Arc<tokio::sync::Mutex<Round>>,
 }
 
 /// A session's place in the table; leaves it when dropped.
 #[derive(Debug)]
-pub(super) struct Registration {
+pub(crate) struct Registration {
     node: NodeId,
     serial: u64,
     sessions: Arc<Sessions>,
@@ -40,7 +40,7 @@ pub(super) struct Registration {
 
 impl Sessions {
     /// Registers a session of the node. An older one is told to end.
-    pub(super) fn register(self: &Arc<Self>, node: NodeId) -> Registration {
+    pub(crate) fn register(self: &Arc<Self>, node: NodeId) -> Registration {
         let (end, ended) = oneshot::channel();
         let mut table = self.table();
         table.last_serial += 1;
@@ -56,12 +56,12 @@ impl Sessions {
 
 impl Registration {
     /// Different for each session of this controller.
-    pub(super) fn serial(&self) -> u64 {
+    pub(crate) fn serial(&self) -> u64 {
         self.serial
     }
 
     /// What all sessions share to build their messages.
-    pub(super) fn round(&self) -> Arc<tokio::sync::Mutex<Round>> {
+    pub(crate) fn round(&self) -> Arc<tokio::sync::Mutex<Round>> {
         Arc::clone(&self.sessions.round)
     }
 
@@ -72,7 +72,7 @@ impl Registration {
     }
 
     /// Returns when a newer session has taken over.
-    pub(super) async fn superseded(&mut self) {
+    pub(crate) async fn superseded(&mut self) {
         // Nothing is ever sent: the sender is dropped.
         let _ = (&mut self.ended).await;
     }

@@ -16,13 +16,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
-use crate::context::Context;
+use crate::Context;
 
 /// The shortest time between two messages of one agent: it batches reports for
 /// 50 ms anyway, so an agent in order never waits.
 const PACE: Duration = Duration::from_millis(10);
 
-pub(super) async fn run(
+pub(crate) async fn run(
     context: &Context,
     node: NodeId,
     requests: &mut Streaming<v1::SessionRequest>,
@@ -51,7 +51,7 @@ pub(super) async fn run(
                 context.leader.heard(node);
                 context.leader.report(node, statuses);
             }
-            Some(Up::Usage(sample)) => context.monitoring.usage.receive(&context.store.state(), node, sample),
+            Some(Up::Usage(sample)) => context.usage.receive(&context.store.state(), node, sample),
             Some(Up::Health(report)) => observation.lock().report = Some(convert::underlay::bounded(report)),
             Some(Up::Register(_)) => {
                 return Err(ApiError::Protocol("a session has one Register, its first message").into());

@@ -15,7 +15,7 @@ const MAX_VERSIONS: usize = 8;
 
 /// What the sessions share. They queue for it in a fair lock.
 #[derive(Debug, Default)]
-pub(super) struct Round {
+pub(crate) struct Round {
     pub(super) state: State,
     /// The same allocation for as long as the images and nodes are the same.
     pub(super) images: Arc<ClusterImages>,
