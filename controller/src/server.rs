@@ -1,17 +1,16 @@
-//! The composition root of the gRPC side: one TLS listener, one table of who may
-//! call what, and the services behind it.
-
-mod access;
-mod caller;
-mod dashboard;
-mod forward;
-mod lead;
+//! Wires the features together: gives each the handles that it needs, runs their loops, and serves their gRPC services on
+//! one TLS listener.
 
 use std::future::Future;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use controller_access::authorize::AccessLayer;
+use controller_access::caller::CallerLayer;
+use controller_access::dashboard::LoginApi;
+use controller_access::forward::ForwardLayer;
+use controller_access::lead::LeadLayer;
 use controller_base::closing::{Closing, GRACE};
 use controller_base::ids::SharedIds;
 use controller_base::systemd;
@@ -31,22 +30,14 @@ use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tonic::service::Routes;
 use tonic::transport::Server;
 
-use self::access::AccessLayer;
-use self::caller::CallerLayer;
-use self::dashboard::LoginApi;
-use self::forward::ForwardLayer;
-use self::lead::LeadLayer;
-use crate::api::ControlApi;
-use crate::api::user::UsersApi;
-use crate::context::Context;
+use crate::control::ControlApi;
 
-pub use self::dashboard::DashboardListener;
+pub use controller_access::dashboard::DashboardListener;
 
 /// Calls at a time on one connection: another controller passes on those of many.
-const STREAMS: u32 = 8192;
+const MAX_STREAMS: u32 = 8192;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Why the server ended, or never began.
@@ -98,7 +89,7 @@ pub struct Services {
 /// # Errors
 /// When TLS cannot be set up, the administrator's bundle cannot be written, or
 /// the transport fails.
-#[expect(clippy::too_many_lines, reason = "starts every task of a controller, and shows how each ends")]
+#[expect(clippy::too_many_lines, reason = "shows in one place which feature gets which handles")]
 pub async fn serve(
     listener: TcpListener,
     services: Services,
@@ -135,21 +126,18 @@ pub async fn serve(
     let (close, closing) = watch::channel(false);
     let challenges = certificates::Acknowledgements::default();
     let closing = Closing(closing);
-    let mut features = Vec::new();
     let observations = node_health::Observations::default();
+
     let authority = controller_ca::Context {
         store: store.clone(),
         ca: ca.clone(),
         ids: ids.clone(),
         nodes: nodes.clone(),
     };
-    features.push(controller_ca::feature(&authority, certificate, admin_dir));
     let routing =
         controller_routes::Context { store: store.clone(), ca: ca.clone(), challenges: challenges.clone() };
-    features.push(controller_routes::feature(&routing, acme_dns_hook));
     let registry =
         controller_registry::Context { store: store.clone(), ca: ca.clone(), nodes: nodes.clone() };
-    features.push(controller_registry::feature(&registry));
     let volumes = controller_volumes::Context {
         store: store.clone(),
         ca: ca.clone(),
@@ -157,7 +145,6 @@ pub async fn serve(
         nodes: nodes.clone(),
         backup_lock: Arc::default(),
     };
-    features.push(controller_volumes::feature(&volumes));
     let overlay = controller_overlay::Context {
         store: store.clone(),
         ids: ids.clone(),
@@ -166,7 +153,6 @@ pub async fn serve(
         own: own.clone(),
         observations: observations.clone(),
     };
-    features.push(controller_overlay::feature(&overlay));
     let membership = controller_membership::Context {
         pools: pools.clone(),
         store: store.clone(),
@@ -176,7 +162,6 @@ pub async fn serve(
         observations: observations.clone(),
         closing: closing.clone(),
     };
-    features.push(controller_membership::feature(&membership));
     let services = controller_services::Context {
         store: store.clone(),
         ca: ca.clone(),
@@ -189,7 +174,6 @@ pub async fn serve(
         follow_problems: Arc::default(),
         closing: closing.clone(),
     };
-    features.push(controller_services::feature(&services));
     let monitoring = controller_monitoring::Context {
         store: store.clone(),
         ca: ca.clone(),
@@ -202,7 +186,6 @@ pub async fn serve(
         receiver_errors: Arc::default(),
         closing: closing.clone(),
     };
-    features.push(controller_monitoring::feature(&monitoring, &history_dir, metrics));
     let dispatch = controller_dispatch::Context {
         store: store.clone(),
         ca: ca.clone(),
@@ -214,38 +197,40 @@ pub async fn serve(
         volumes: volumes.clone(),
         closing: closing.clone(),
     };
-    features.push(controller_dispatch::feature(&dispatch));
-    let context = Context {
-        monitoring: monitoring.clone(),
-        services: services.clone(),
-        membership: membership.clone(),
-        overlay: overlay.clone(),
-        volumes: volumes.clone(),
-        registry: registry.clone(),
-        store,
-        leader,
-        ca,
-        ids,
-        nodes,
-        controllers,
-
-        pools,
-        observations,
-        challenges,
-
+    let access = controller_access::Context {
+        store: store.clone(),
+        ca: ca.clone(),
+        ids: ids.clone(),
+        nodes: nodes.clone(),
+        controllers: controllers.clone(),
         closing: closing.clone(),
     };
-    let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
-    let services = features.iter().flat_map(|feature| feature.services.clone());
-    let routes = proto::routes(logins.add_to(routes(context.clone())), services);
+
+    let features = [
+        controller_ca::feature(&authority, certificate, admin_dir),
+        controller_routes::feature(&routing, acme_dns_hook),
+        controller_registry::feature(&registry),
+        controller_volumes::feature(&volumes),
+        controller_overlay::feature(&overlay),
+        controller_membership::feature(&membership),
+        controller_services::feature(&services),
+        controller_monitoring::feature(&monitoring, &history_dir, metrics),
+        controller_dispatch::feature(&dispatch),
+        controller_access::feature(&access),
+    ];
+
+    let logins = LoginApi::new(access.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
+    let control = v1::control_server::service(ControlApi { membership, monitoring, overlay, services });
+    let routes = logins.add_to(proto::reflection::add_to(control.into(), v1::Daemon::Controller));
+    let routes = proto::routes(routes, features.iter().flat_map(|feature| feature.services.clone()));
     let mut loops: FuturesUnordered<_> = features.into_iter().flat_map(|feature| feature.loops).collect();
-    let dashboard = Box::pin(dashboard::run(dashboard, logins, routes.clone()));
+    let dashboard = Box::pin(controller_access::dashboard::run(dashboard, logins, routes.clone()));
     let server = Server::builder()
         .layer(CallerLayer)
-        .layer(AccessLayer(context.store.clone()))
-        .layer(ForwardLayer(context.clone()))
-        .layer(LeadLayer(context.clone()))
-        .max_concurrent_streams(STREAMS)
+        .layer(AccessLayer(access.store.clone()))
+        .layer(ForwardLayer(access.clone()))
+        .layer(LeadLayer(access.clone()))
+        .max_concurrent_streams(MAX_STREAMS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
         .add_routes(routes)
@@ -263,16 +248,4 @@ pub async fn serve(
         return Ok(());
     };
     Ok(result?)
-}
-
-/// All gRPC services. `access.rs` says who may call them.
-fn routes(context: Context) -> Routes {
-    let routes = proto::reflection::add_to(Routes::default(), v1::Daemon::Controller);
-    proto::routes(
-        routes,
-        [
-            v1::control_server::service(ControlApi::new(context.clone())),
-            v1::users_server::service(UsersApi::new(context.clone())),
-        ],
-    )
 }

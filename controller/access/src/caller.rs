@@ -22,10 +22,10 @@ const SOURCE: HeaderName = HeaderName::from_static("roadstead-source");
 
 /// Marks a call that another controller passed on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Forwarded;
+pub(crate) struct Forwarded;
 
 /// Writes the caller of a call into its headers.
-pub(super) fn state_caller(parts: &mut Parts) {
+pub(crate) fn state_caller(parts: &mut Parts) {
     let peer = parts.extensions.get::<Peer>().and_then(|peer| peer.verified.as_deref());
     let text = peer.map(|peer| {
         let end = peer.not_after.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -61,7 +61,7 @@ fn recognise(request: &mut http::Request<Body>) {
 
 /// Puts that in front of everything that asks who calls.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CallerLayer;
+pub struct CallerLayer;
 
 impl<S> Layer<S> for CallerLayer {
     type Service = Recognised<S>;
@@ -73,7 +73,7 @@ impl<S> Layer<S> for CallerLayer {
 
 /// See [`CallerLayer`].
 #[derive(Clone, Debug)]
-pub(super) struct Recognised<S> {
+pub struct Recognised<S> {
     inner: S,
 }
 

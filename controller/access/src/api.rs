@@ -13,7 +13,7 @@ use proto::v1::users_server::Users;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use crate::context::Context;
+use crate::Context;
 
 /// Life of a certificate when nobody says, and the longest, in days.
 const DAYS: u32 = 90;
@@ -24,63 +24,50 @@ const MAX_REQUEST: usize = 16 * 1024;
 const ENTRIES: usize = 100;
 const MAX_ENTRIES: usize = 5_000;
 
-/// Serves the Users service.
-#[derive(Clone, Debug)]
-pub(crate) struct UsersApi {
-    context: Context,
-}
-
-impl UsersApi {
-    /// Serves from these parts.
-    pub(crate) fn new(context: Context) -> Self {
-        Self { context }
-    }
-}
-
 #[tonic::async_trait]
-impl Users for UsersApi {
+impl Users for Context {
     async fn create_user(&self, request: Request<v1::CreateUserRequest>) -> Reply<v1::CreateUserResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let state = self.context.store.state();
-        let user = from_wire(&state, request.user, self.context.ids.user())?;
+        let state = self.store.state();
+        let user = from_wire(&state, request.user, self.ids.user())?;
         // Before the user is made, so that a refused request leaves none behind.
         let chain_der = match request.csr_der.is_empty() && !user.nodes.is_empty() {
             true => Vec::new(),
-            false => certify(&self.context, &user.id, &request.csr_der, request.days)?,
+            false => certify(self, &user.id, &request.csr_der, request.days)?,
         };
         let command = Command::CreateUser { user: user.clone() };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::CreateUserResponse { user: Some(to_wire(&state, &user)), chain_der }))
     }
 
     async fn update_user(&self, request: Request<v1::UpdateUserRequest>) -> Reply<v1::UpdateUserResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let state = self.context.store.state();
-        let mut user = from_wire(&state, request.user, self.context.ids.user())?;
+        let state = self.store.state();
+        let mut user = from_wire(&state, request.user, self.ids.user())?;
         let chain_der = match request.csr_der.is_empty() {
             true => {
                 let known = state.user_by_name(&user.name).map(|known| known.id);
                 user.id = known.ok_or_else(|| ApiError::unknown(&state, "user", &user.name))?;
                 Vec::new()
             }
-            false => certify(&self.context, &user.id, &request.csr_der, request.days)?,
+            false => certify(self, &user.id, &request.csr_der, request.days)?,
         };
         let command = Command::UpdateUser { user: user.clone() };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::UpdateUserResponse { user: Some(to_wire(&state, &user)), chain_der }))
     }
 
     async fn remove_user(&self, request: Request<v1::RemoveUserRequest>) -> Reply<v1::RemoveUserResponse> {
         let caller = Caller::of(request.extensions())?;
         let command = Command::RemoveUser { name: request.into_inner().name };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveUserResponse {}))
     }
 
     async fn list_users(&self, _: Request<v1::ListUsersRequest>) -> Reply<v1::ListUsersResponse> {
-        let state = self.context.store.state();
+        let state = self.store.state();
         let mut users: Vec<_> = state.users().map(|user| to_wire(&state, user)).collect();
         users.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListUsersResponse { users }))
@@ -92,13 +79,13 @@ impl Users for UsersApi {
         let id = Some(caller.id()).filter(|user| *user != ADMIN).and_then(|user| user.parse().ok());
         let why = "the built-in admin certificate cannot be renewed this way: the controllers renew it in their data directory";
         let id = id.ok_or_else(|| ApiError::Denied(why.to_owned()))?;
-        let chain_der = certify(&self.context, &id, &request.csr_der, request.days)?;
+        let chain_der = certify(self, &id, &request.csr_der, request.days)?;
         Ok(Response::new(v1::RenewUserResponse { chain_der }))
     }
 
     async fn check_user(&self, request: Request<v1::CheckUserRequest>) -> Reply<v1::CheckUserResponse> {
         let v1::CheckUserRequest { user, service } = request.into_inner();
-        let state = self.context.store.state();
+        let state = self.store.state();
         let user = state.user_by_name(&user).ok_or_else(|| ApiError::unknown(&state, "user", &user))?;
         let mut reasons = Vec::new();
         if user.role < UserRole::Operator {
@@ -123,7 +110,7 @@ impl Users for UsersApi {
             Ok(0) | Err(_) => ENTRIES,
             Ok(limit) => limit.min(MAX_ENTRIES),
         };
-        let state = self.context.store.state();
+        let state = self.store.state();
         let fits = |entry: &&std::sync::Arc<controller_core::AuditEntry>| {
             (user.is_empty() || entry.user == user) && (before == 0 || entry.number < before)
         };

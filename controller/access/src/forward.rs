@@ -1,6 +1,6 @@
 //! Calls that are meant for one node's agent and come to the controller: they
 //! are passed on as they are, message for message, over the controller's own
-//! connection to that node. Who may send them is decided by [`access`](super::access),
+//! connection to that node. Who may send them is decided by [`access`](crate::authorize),
 //! before; what they mean is the agent's business, except for the few in `restricted`.
 
 mod build;
@@ -23,10 +23,10 @@ use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt};
 
 use self::restricted::Restricted;
-use crate::context::Context;
+use crate::Context;
 
 /// Metadata that names the node: its name, its id, or a unique beginning of the id.
-pub(super) const NODE: HeaderName = HeaderName::from_static("roadstead-node");
+pub(crate) const NODE: HeaderName = HeaderName::from_static("roadstead-node");
 
 /// Metadata that tells the node of a caller who may enter containers, but none from which there is a way to their host.
 const CONTAINERS_ONLY: HeaderName = HeaderName::from_static("roadstead-containers-only");
@@ -36,7 +36,7 @@ const BUILDS: &str = "moby.buildkit.v1.Control";
 
 /// Forwards the calls that are for a node, and lets the others through.
 #[derive(Clone, Debug)]
-pub(super) struct ForwardLayer(pub(super) Context);
+pub struct ForwardLayer(pub Context);
 
 impl<S> Layer<S> for ForwardLayer {
     type Service = Forward<S>;
@@ -48,7 +48,7 @@ impl<S> Layer<S> for ForwardLayer {
 
 /// See [`ForwardLayer`].
 #[derive(Clone, Debug)]
-pub(super) struct Forward<S> {
+pub struct Forward<S> {
     inner: S,
     context: Context,
 }

@@ -21,7 +21,7 @@ use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt as _};
 
 use super::caller::{Forwarded, state_caller};
-use crate::context::Context;
+use crate::Context;
 
 /// Metadata of a caller that is content with what any controller knows.
 const STALE: HeaderName = HeaderName::from_static("roadstead-stale");
@@ -30,7 +30,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Forwards calls to the leader, as their declared consistency requires.
 #[derive(Clone, Debug)]
-pub(super) struct LeadLayer(pub(super) Context);
+pub struct LeadLayer(pub Context);
 
 impl<S> Layer<S> for LeadLayer {
     type Service = Lead<S>;
@@ -42,7 +42,7 @@ impl<S> Layer<S> for LeadLayer {
 
 /// See [`LeadLayer`].
 #[derive(Clone, Debug)]
-pub(super) struct Lead<S> {
+pub struct Lead<S> {
     inner: S,
     context: Context,
 }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use crate::context::Context;
+use crate::Context;
 
 const CODE_LIFETIME: Duration = Duration::from_secs(60);
 const MAX_CODES_PER_USER: usize = 20;
@@ -35,7 +35,7 @@ struct Code {
 
 /// Serves Dashboard and DashboardLogins. Clones share the codes.
 #[derive(Clone, Debug)]
-pub(in crate::server) struct LoginApi {
+pub struct LoginApi {
     pub(super) context: Context,
     /// Where this controller serves the dashboard.
     pub(super) url: Option<DashboardUrl>,
@@ -44,12 +44,12 @@ pub(in crate::server) struct LoginApi {
 }
 
 impl LoginApi {
-    pub(in crate::server) fn new(context: Context, url: Option<DashboardUrl>) -> Self {
+    pub fn new(context: Context, url: Option<DashboardUrl>) -> Self {
         Self { context, url, codes: Arc::default() }
     }
 
     /// Adds both services to `routes`.
-    pub(in crate::server) fn add_to(&self, routes: Routes) -> Routes {
+    pub fn add_to(&self, routes: Routes) -> Routes {
         proto::routes(
             routes,
             [v1::dashboard_server::service(self.clone()), v1::dashboard_logins_server::service(self.clone())],

@@ -20,9 +20,9 @@ use tonic::service::Routes;
 use tower::ServiceBuilder;
 
 use super::LoginApi;
-use crate::server::access::AccessLayer;
-use crate::server::forward::ForwardLayer;
-use crate::server::lead::LeadLayer;
+use crate::authorize::AccessLayer;
+use crate::forward::ForwardLayer;
+use crate::lead::LeadLayer;
 
 const LIFETIME: Duration = Duration::from_secs(12 * 3600);
 

@@ -20,9 +20,9 @@ use tokio::net::TcpListener;
 use tonic::service::Routes;
 
 use self::session::Cookies;
-use crate::context::Context;
+use crate::Context;
 
-pub(super) use self::login::LoginApi;
+pub use self::login::LoginApi;
 
 const REGISTER_INTERVAL: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ pub struct DashboardListener {
 }
 
 /// Serves the dashboard from these gRPC services, if there is a listener, for as long as it is polled.
-pub(super) async fn run(dashboard: Option<DashboardListener>, logins: LoginApi, services: Routes) {
+pub async fn run(dashboard: Option<DashboardListener>, logins: LoginApi, services: Routes) {
     let serve = async {
         let Some(DashboardListener { url, listener }) = dashboard else { return };
         let site =

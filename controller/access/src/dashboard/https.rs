@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::context::Context;
+use crate::Context;
 
 /// Further connections wait to be accepted. WebSockets, which need a login, do not count.
 const MAX_CONNECTIONS: usize = 256;

@@ -128,7 +128,7 @@ fn check_user(id: &str, rpc: &Rpc, state: &State) -> Result<(), Status> {
 /// Authorises the calls of a server, and puts each call into a span of its own
 /// whose parent is the caller's.
 #[derive(Clone, Debug)]
-pub(super) struct AccessLayer(pub(super) Store);
+pub struct AccessLayer(pub Store);
 
 impl<S> Layer<S> for AccessLayer {
     type Service = Access<S>;
@@ -140,7 +140,7 @@ impl<S> Layer<S> for AccessLayer {
 
 /// See [`AccessLayer`].
 #[derive(Clone, Debug)]
-pub(super) struct Access<S> {
+pub struct Access<S> {
     inner: S,
     store: Store,
 }
