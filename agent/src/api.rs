@@ -23,9 +23,10 @@ mod task_logs;
 mod usage;
 mod volume;
 
-pub use self::push::credentials;
-
 use agent_engine::Engine;
+use agent_node::link::Link;
+use agent_node::shutdown::Shutdown;
+use agent_node::telemetry::{record_failure, request_span};
 use proto::v1::node_control_server::NodeControl;
 use proto::{Reply, Responses, Streaming, v1};
 use tokio::sync::watch;
@@ -33,10 +34,7 @@ use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
 use self::reach::Reach;
-use crate::session::Link;
-use crate::shutdown::Shutdown;
 use crate::task::fetch::Fetcher;
-use crate::telemetry::{record_failure, request_span};
 
 /// Messages that may wait for a slow client before the source is paused.
 const STREAM_QUEUE: usize = 16;

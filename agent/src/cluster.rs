@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use agent_node::link::Link;
 use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
@@ -27,7 +28,7 @@ use crate::report::Reports;
 use crate::router::Router;
 use crate::server;
 use crate::session::backoff::Backoff;
-use crate::session::{Link, Node, Session};
+use crate::session::{Node, Session};
 use crate::task::supervisor::Handle;
 use crate::usage::Sampler;
 

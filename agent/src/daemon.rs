@@ -14,6 +14,10 @@ use std::sync::Arc;
 use agent_engine::image::SettingsError;
 use agent_engine::network::host_network;
 use agent_engine::{Engine, EngineConfig, EngineError};
+use agent_node::error::describe;
+use agent_node::link::Link;
+use agent_node::shutdown::Shutdown;
+use agent_node::{host, systemd};
 use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::broadcast::error::RecvError;
@@ -26,7 +30,6 @@ use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::docker::{self, DockerSockets};
-use crate::error::describe;
 use crate::fabric::Fabric;
 use crate::hello::{self, HelloError};
 use crate::identity::store::{Store, StoreError};
@@ -36,8 +39,7 @@ use crate::preflight::{self, Obstacle};
 use crate::publish::Publisher;
 use crate::report::Reports;
 use crate::server::{self, ServerError};
-use crate::session::{Link, Node, host};
-use crate::shutdown::Shutdown;
+use crate::session::Node;
 use crate::swarm::controller::Controller;
 use crate::swarm::{Files, Swarm};
 use crate::task::container::Containers;
@@ -109,7 +111,7 @@ impl Failure {
 pub async fn run(config: Config) -> Result<(), Failure> {
     let ended = until_told(config).await;
     if let Err(failure) = &ended {
-        crate::systemd::failed(&failure.to_string());
+        systemd::failed(&failure.to_string());
     }
     ended
 }
@@ -190,7 +192,7 @@ pub(crate) fn engine_config(config: &Config) -> Result<EngineConfig, Failure> {
         publish_address: config.publish_address,
         services_follow: true,
         no_new_privileges: config.no_new_privileges,
-        is_desktop: config.desktop.unwrap_or_else(crate::session::host::is_desktop),
+        is_desktop: config.desktop.unwrap_or_else(host::is_desktop),
     })
 }
 
@@ -289,7 +291,7 @@ async fn serve(
     let services = v1::local_cluster_server::service(swarm).add_to(server::services(&api));
     parts.spawn(async move { Ok(server::serve_unix(listener, services, unix_stop).await?) });
     info!(socket = %socket.display(), version = env!("CARGO_PKG_VERSION"), "ready");
-    crate::systemd::ready();
+    systemd::ready();
     let result = until_stopped(&mut parts, &stop).await;
     stop.cancel();
     // An attached terminal or a followed log may keep a connection open for ever.

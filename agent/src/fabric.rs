@@ -11,25 +11,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_engine::dns::Directory;
-use agent_engine::network::tunnel::{PrivateKey, process::Launcher};
+use agent_engine::network::tunnel::PrivateKey;
+use agent_engine::network::tunnel::process::Launcher;
 use agent_engine::network::{NetworkError, UnderlayRules};
 use agent_engine::{Engine, problems};
+use agent_node::error::describe;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::config::Config;
-use crate::error::describe;
 use crate::publish::Publisher;
+use draining::Draining;
+use known::{Known, Touched};
+use saved::Record;
 
 mod demand;
 mod draining;
 mod known;
 mod paths;
 mod saved;
-
-use draining::Draining;
-use known::{Known, Touched};
-use saved::Record;
 
 /// Where it is kept, in the agent's data directory.
 const FILE: &str = "fabric";

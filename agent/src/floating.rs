@@ -15,6 +15,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_engine::network::floating::election::{Election, INTERVAL};
+use agent_node::error::describe;
+use agent_node::shutdown::Shutdown;
 use parking_lot::Mutex;
 use prost::Message as _;
 use proto::v1::{FailoverReport, FloatingPlan};
@@ -23,12 +25,11 @@ use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-pub use self::exchange::Service;
 use self::member::Member;
 use crate::config::Config;
-use crate::error::describe;
 use crate::identity::Identity;
-use crate::shutdown::Shutdown;
+
+pub use self::exchange::Service;
 
 /// The last plan, in the agent's data directory.
 const PLAN: &str = "floating-plan";

@@ -6,8 +6,7 @@ use std::io;
 
 use agent_engine::Engine;
 use agent_engine::image::Reference;
-
-use crate::error::describe;
+use agent_node::error::describe;
 
 /// What the image is called, in full.
 pub const NAME: &str = "docker.io/roadstead/hello:latest";

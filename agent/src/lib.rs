@@ -25,21 +25,17 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
-pub mod clock;
 pub mod cluster;
 pub mod config;
-pub mod convert;
 pub mod daemon;
 pub mod docker;
 pub mod duties;
-pub mod error;
 pub mod fabric;
 pub mod floating;
 pub mod halt;
 pub mod hello;
 pub mod identity;
 pub mod membership;
-pub mod oci;
 pub mod peer;
 pub mod preflight;
 pub mod prometheus;
@@ -50,11 +46,8 @@ pub mod rootless;
 pub mod router;
 pub mod server;
 pub mod session;
-pub mod shutdown;
 pub mod swarm;
-pub mod systemd;
 pub mod task;
-pub mod telemetry;
 pub mod tls;
 pub mod usage;
 pub mod volume;

@@ -33,7 +33,8 @@ use std::time::Duration;
 use agent::config::{Command, Config};
 use agent::daemon::{self, Failure};
 use agent::preflight::Obstacle;
-use agent::{halt, rootless, telemetry};
+use agent::{halt, rootless};
+use agent_node::{error, telemetry};
 use anyhow::Context;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
@@ -66,8 +67,8 @@ fn main() -> ExitCode {
         return rootless::holder::main();
     }
     let arguments: Vec<_> = std::env::args_os().collect();
-    if agent::oci::is_meant(&arguments) {
-        return agent::oci::main(arguments);
+    if agent_oci::is_meant(&arguments) {
+        return agent_oci::main(arguments);
     }
     let matches = Config::command().long_version(version::with_commit!()).get_matches();
     let config = Config::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -76,7 +77,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // Standard error may be closed; the exit code says it too.
-            let _ = writeln!(std::io::stderr(), "agent: {}", agent::error::describe(error.as_ref()));
+            let _ = writeln!(std::io::stderr(), "agent: {}", error::describe(error.as_ref()));
             ExitCode::from(error.downcast_ref::<Failure>().map_or(1, Failure::exit_code))
         }
     }

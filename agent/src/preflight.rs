@@ -136,11 +136,6 @@ fn check_cgroups() -> Result<(), Obstacle> {
     }
 }
 
-/// "v1", "v2" or "hybrid"; `None` on a host without cgroups.
-pub fn cgroup_version() -> Option<&'static str> {
-    CgroupLayout::detect().ok().map(|layout| layout.version())
-}
-
 pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Obstacle> {
     agent_engine::network::host_network::listen(address)
         .map_err(|source| Obstacle::Listen { address, source })

@@ -5,12 +5,12 @@ mod cadvisor;
 use std::net::SocketAddr;
 
 use agent_engine::ContainerState::{Created, Exited, Paused, Restarting, Running};
+use agent_node::link::Link;
 use agent_router::{LATENCY_BOUNDS, Requests};
 use metrics::{Histogram, Labels, Metrics};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::session::Link;
 use crate::usage::Sampler;
 use crate::usage::host::Host;
 

@@ -3,24 +3,20 @@
 //! so there is nothing to lose: what is remembered beside them is which tasks are
 //! about to be stopped, and whoever stops them after a crash says so again.
 
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agent_engine::network::Protocol;
-use agent_engine::network::{HostPorts, NetworkError, PublishedPort};
+use agent_engine::network::{HostPorts, NetworkError, Protocol, PublishedPort};
 use agent_engine::{ContainerEventKind, ContainerState, Engine, EngineError, PortMapping};
+use agent_node::convert;
+use agent_node::error::describe;
 use parking_lot::MutexGuard;
-use tokio::sync::Mutex;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
-
-use crate::convert;
-use crate::error::describe;
 
 /// Between two attempts at a port that another program has.
 const RETRY: std::time::Duration = std::time::Duration::from_secs(3);

@@ -13,7 +13,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use agent_engine::network::host_network;
+use agent_node::rootless::{NO_CLUSTER, enter_network};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use rustix::process::{Resource, Rlimit};
@@ -22,9 +22,6 @@ use self::holder::Holder;
 use self::ids::Ids;
 use crate::config::Config;
 
-/// Why a rootless agent is in no other cluster than that of `ctl dev`.
-pub(crate) const NO_CLUSTER: &str = "other nodes cannot reach a rootless agent; use `ctl dev` for a cluster on this \
-                                     machine, or run the agent as root";
 /// In a rootless data directory: the first subordinate IDs that its files were stored with.
 pub(crate) const MARKER: &str = "rootless";
 /// Set for an agent that has started itself again under the user's systemd.
@@ -99,11 +96,6 @@ pub fn enter(config: &Config) -> Result<Holder, Error> {
     enter_network(&run_dir).map_err(Error::cannot("enter the agent's network"))?;
     agent_engine::track_processes(&run_dir);
     Ok(holder)
-}
-
-/// Moves this thread from the host's network into that of the agent with this run directory.
-pub(crate) fn enter_network(run_dir: &Path) -> io::Result<()> {
-    host_network::leave_for(&run_dir.join(holder::NETWORK))
 }
 
 /// `agent unshare`: becomes a program that has the IDs of this user's containers. Returns only if it cannot.

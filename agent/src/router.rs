@@ -15,6 +15,10 @@ use std::time::Duration;
 
 use agent_engine::network::host_network;
 use agent_engine::problems;
+use agent_node::error::describe;
+use agent_node::link::Link;
+use agent_node::rootless;
+use agent_node::shutdown::Shutdown;
 use agent_router::Client;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::net::unix::pipe;
@@ -22,13 +26,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub use self::config::Options;
 use crate::config::Config;
-use crate::error::describe;
 use crate::fabric::Fabric;
 use crate::publish::{Publisher, SharedPorts};
-use crate::session::Link;
-use crate::shutdown::Shutdown;
+
+pub use self::config::Options;
 
 /// The control socket, in the agent's run directory.
 pub(crate) const SOCKET: &str = "router.sock";
@@ -60,7 +62,7 @@ pub fn main() -> ExitCode {
 /// It is started in the host's network, where it listens. The tasks of a rootless agent are in another.
 fn run(socket: &Path) -> Result<(), Error> {
     if let Some(run_dir) = socket.parent().filter(|_| agent_engine::is_rootless()) {
-        crate::rootless::enter_network(run_dir)?;
+        rootless::enter_network(run_dir)?;
     }
     Ok(agent_router::run_with(socket, host_network::socket)?)
 }

@@ -7,7 +7,7 @@ mod abilities;
 mod address;
 pub mod backoff;
 mod health;
-pub mod host;
+mod register;
 mod stream;
 
 use std::collections::BTreeMap;
@@ -15,7 +15,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use proto::v1::{GenericResource, Managers};
+use agent_node::link::Link;
+use proto::v1::GenericResource;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, spawn_blocking};
@@ -29,23 +30,6 @@ use crate::report::Reports;
 use crate::usage::Sampler;
 use backoff::Backoff;
 use stream::SessionError;
-
-/// What the rest of the agent may know about the session.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Link {
-    /// Empty while this node is in no cluster.
-    pub node_id: String,
-    /// As the controller calls it; until then as it was asked to.
-    pub node_name: String,
-    /// Whether a controller is connected now.
-    pub connected: bool,
-    /// `host:port` of all controllers, as the last session was told.
-    pub controllers: Vec<String>,
-    /// The same in detail, with this node's role; `None` until a controller has sent it.
-    pub managers: Option<Managers>,
-    /// `host:port` of this node, as the last session registered it.
-    pub address: String,
-}
 
 /// Who this node says it is.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@
 //! <data>/swarm/left             --join and --token are ignored until the token is another one
 //! ```
 
-mod addresses;
+pub mod addresses;
 pub mod controller;
 mod enter;
 mod files;
@@ -27,13 +27,13 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use self::addresses::Addresses;
-pub(crate) use self::addresses::{outward, routed};
 use self::controller::Controller;
-pub use self::files::Files;
 use crate::cluster::Cluster;
 use crate::daemon::Failure;
 use crate::identity::Identity;
 use crate::membership::Membership;
+
+pub use self::files::Files;
 
 /// The membership. Cheap to clone; all clones are one.
 #[derive(Debug, Clone)]

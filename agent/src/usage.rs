@@ -62,7 +62,7 @@ impl Sampler {
         let sampler = self.clone();
         let read = move || Reading {
             at: Instant::now(),
-            at_ms: crate::clock::now_ms(),
+            at_ms: agent_base::now_ms(),
             host: Host::read(&sampler.data_dir),
             tasks: sampler.engine.meters().iter().filter_map(Task::read).collect(),
             volumes: sampler.volumes.read(),

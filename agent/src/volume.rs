@@ -31,10 +31,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agent_engine::storage::{self, rsync::Directory};
+use agent_engine::container::mount::Mount;
+use agent_engine::storage::rsync::Directory;
 use agent_engine::volume::{Mark, Role, Slot, Stored, VolumeError, Volumes};
-use agent_engine::{Engine, EngineError, boot_ms, container::mount::Mount};
-use agent_task::volume::{self as rules, OnDisk};
+use agent_engine::{Engine, EngineError, boot_ms, storage};
+use agent_node::error::{self, describe};
+use agent_task::volume as rules;
+use agent_task::volume::OnDisk;
 use container_spec::task::SLOT_LABEL;
 use parking_lot::Mutex;
 use proto::v1::volume_assignment::Role as AssignedRole;
@@ -44,7 +47,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::error::describe;
 use crate::identity::Identity;
 use crate::task::fetch::Fetcher;
 
@@ -99,7 +101,7 @@ impl From<Fault> for Status {
                 | EngineError::Volume(
                     VolumeError::NotFound(_) | VolumeError::Exists { .. } | VolumeError::Name(_),
                 )),
-            ) => crate::error::engine(&error),
+            ) => error::engine(&error),
             fault if fault.is_interruption() => Self::unavailable(fault.to_string()),
             fault => Self::failed_precondition(fault.to_string()),
         }

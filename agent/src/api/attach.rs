@@ -3,6 +3,7 @@
 //! window sizes come up. A client that hangs up leaves the container alone, but for the input that was its own.
 
 use agent_engine::{Attachment, Engine};
+use agent_node::{convert, error};
 use proto::v1::attach_container_request::Message;
 use proto::{Responses, Streaming, v1};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
@@ -14,7 +15,6 @@ use tracing::{Instrument, debug};
 
 use super::reach::Reach;
 use super::{Api, STREAM_QUEUE};
-use crate::{convert, error};
 
 /// The most output in one message.
 const PIECE: usize = 32 * 1024;

@@ -5,11 +5,11 @@ use std::time::SystemTime;
 
 use agent_engine::ContainerState;
 use agent_engine::image::{Platform, PullOptions, Reference};
+use agent_node::{convert, error, telemetry};
 use proto::v1;
 use tonic::Status;
 
 use super::{Api, image};
-use crate::{convert, error, telemetry};
 
 pub(super) async fn create(
     api: &Api,

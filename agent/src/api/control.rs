@@ -6,11 +6,11 @@ use std::time::Duration;
 use agent_engine::container::restart::RestartPolicy;
 use agent_engine::container::{Update, signal};
 use agent_engine::{Container, ContainerState, PruneFilter, StopOptions};
+use agent_node::{error, telemetry};
 use proto::v1;
 use tonic::Status;
 
 use super::Api;
-use crate::{error, telemetry};
 
 /// Signals have numbers from 1 to this.
 const SIGNAL_MAX: i32 = 64;

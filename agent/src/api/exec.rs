@@ -3,6 +3,7 @@
 //! client was one of this host and so has ended.
 
 use agent_engine::{Attachment, Engine, ExecConfig};
+use agent_node::{convert, error};
 use proto::v1::exec_server::Exec;
 use proto::v1::exec_session_request::Message as Up;
 use proto::v1::exec_session_response::Message as Down;
@@ -16,7 +17,6 @@ use tracing::{Instrument, debug};
 use super::attach::{self, Output, output_down};
 use super::reach::Reach;
 use super::{Api, STREAM_QUEUE, traced};
-use crate::{convert, error};
 
 /// Signals have numbers from 1 to this.
 const SIGNAL_MAX: i32 = 64;

@@ -2,6 +2,7 @@
 
 use agent_engine::files::{Change, ChangeKind, Copied, CopyStep, FileInfo};
 use agent_engine::{CommitOptions, CopySteps};
+use agent_node::error;
 use futures::StreamExt;
 use proto::v1::container_files_server::ContainerFiles;
 use proto::{Reply, Responses, Streaming, v1};
@@ -12,7 +13,6 @@ use tracing::Instrument;
 
 use super::reach::Reach;
 use super::{Api, traced};
-use crate::error;
 
 /// Changes in one message.
 const CHANGES: usize = 500;

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use agent_node::error;
 use proto::v1;
 use tonic::Status;
-
-use crate::error;
 
 /// Most conditions of one request.
 const MAX_FILTERS: usize = 256;

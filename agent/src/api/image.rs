@@ -5,6 +5,7 @@ use agent_engine::image::{
     ImageFilter, ImageSummary, Images, LayerStep, Platform, PullError, PullOptions, PullProgress, Reference,
     VariantKind, VariantSummary,
 };
+use agent_node::error;
 use proto::{Responses, v1};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -14,7 +15,7 @@ use tracing::Instrument;
 use super::filter::Filters;
 use super::push::login;
 use super::{Api, STREAM_QUEUE};
-use crate::{error, hello};
+use crate::hello;
 
 mod archive;
 mod build;

@@ -4,12 +4,11 @@ use std::collections::HashMap;
 
 use agent_engine::cdi::Registry;
 use agent_engine::host::{Availability, Feature, Host};
+use agent_node::host;
 use proto::v1;
 use tonic::Status;
 
 use super::Api;
-use crate::preflight;
-use crate::session::host;
 
 /// How a container is confined that asks for nothing else, whatever its host.
 const CONFINEMENT: [&str; 4] = [
@@ -84,7 +83,7 @@ pub(super) async fn get(api: &Api) -> Result<v1::GetInfoResponse, Status> {
         containers,
         images: count(images.len()),
         volumes: count(engine.volumes().len()),
-        cgroup_version: preflight::cgroup_version().unwrap_or_default().to_owned(),
+        cgroup_version: host::cgroup_version().unwrap_or_default().to_owned(),
         hierarchies: engine.host().hierarchies().iter().map(hierarchy).collect(),
         confinement: confinement(engine.host(), config.no_new_privileges),
         features: engine.host().features().iter().map(feature).collect(),

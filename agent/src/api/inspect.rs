@@ -3,12 +3,12 @@
 
 use agent_engine::network::spec::EndpointInfo;
 use agent_engine::{Container, Engine};
+use agent_node::{convert, error};
 use proto::v1;
 use serde_json::{Value, json};
 use tonic::Status;
 
 use super::Api;
-use crate::{convert, error};
 
 pub(super) async fn inspect(
     api: &Api,

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use agent_engine::image::Reference;
 use agent_engine::{Container, ContainerState, Protocol};
+use agent_node::{convert, error};
 use proto::v1;
 use regex::RegexBuilder;
 use tonic::Status;
 
 use super::Api;
 use super::filter::Filters;
-use crate::{convert, error};
 
 const KEYS: [&str; 13] = [
     "ancestor", "before", "exited", "health", "id", "is-task", "label", "name", "network", "publish",

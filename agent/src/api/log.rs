@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use agent_engine::{LogEntry, LogOptions};
+use agent_node::error;
 use futures::StreamExt;
 use proto::{Responses, v1};
 use tonic::Status;
 
 use super::Api;
-use crate::error;
 
 pub(super) fn read(
     api: &Api,

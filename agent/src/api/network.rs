@@ -2,6 +2,7 @@
 
 use agent_engine::PruneFilter;
 use agent_engine::network::spec::{Driver, NetworkInfo};
+use agent_node::{convert, error};
 use proto::v1::networks_server::Networks;
 use proto::{Reply, v1};
 use regex::RegexBuilder;
@@ -9,7 +10,6 @@ use tonic::{Request, Status};
 
 use super::filter::Filters;
 use super::{Api, traced};
-use crate::{convert, error};
 
 const KEYS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 

@@ -1,9 +1,9 @@
 //! The node itself: what it is doing, and ending it.
 
+use agent_node::host;
 use proto::v1;
 
 use super::Api;
-use crate::preflight;
 
 pub(super) fn get(api: &Api) -> v1::GetNodeResponse {
     let containers = api.engine.list();
@@ -14,7 +14,7 @@ pub(super) fn get(api: &Api) -> v1::GetNodeResponse {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         containers_running: count(running),
         containers: count(containers.len()),
-        cgroup_version: preflight::cgroup_version().unwrap_or_default().to_owned(),
+        cgroup_version: host::cgroup_version().unwrap_or_default().to_owned(),
         node_id: link.node_id,
         session: link.connected,
         keeper_pid: u32::try_from(api.engine.keeper_pid()).unwrap_or_default(),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use agent_engine::Container;
+use agent_node::error;
 use proto::v1::connect_port_request::Message as Up;
 use proto::v1::container_ports_server::ContainerPorts;
 use proto::{Reply, Responses, Streaming, v1};
@@ -14,7 +15,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{Api, STREAM_QUEUE, traced};
-use crate::error;
 
 /// The most bytes in one message.
 const PIECE: usize = 32 * 1024;

@@ -3,6 +3,8 @@
 use agent_engine::image::{
     Credentials, Images, PullError, PushOptions, PushProgress, PushStep, Pushed, Reference,
 };
+use agent_node::convert::credentials;
+use agent_node::error;
 use proto::v1::registries_server::Registries;
 use proto::{Reply, Responses, v1};
 use tokio::sync::mpsc;
@@ -12,7 +14,6 @@ use tracing::{Instrument, info};
 
 use super::image::{platform, reference_or_repository};
 use super::{Api, STREAM_QUEUE, traced};
-use crate::error;
 
 type Sender = mpsc::Sender<Result<v1::PushImageResponse, Status>>;
 
@@ -42,15 +43,6 @@ impl Registries for Api {
             Ok(v1::CheckLoginResponse {})
         })
         .await
-    }
-}
-
-/// Credentials as the engine takes them.
-pub fn credentials(auth: &v1::RegistryAuth) -> Credentials {
-    if auth.identity_token.is_empty() {
-        Credentials::password(&auth.username, &auth.password)
-    } else {
-        Credentials::identity_token(&auth.identity_token)
     }
 }
 

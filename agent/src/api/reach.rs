@@ -4,10 +4,9 @@
 use agent_engine::container::isolation::{IpcMode, NetworkMode, Seccomp};
 use agent_engine::container::mount::Kind;
 use agent_engine::{ContainerConfig, Engine};
+use agent_node::error;
 use container_spec::isolation::capability_name;
 use tonic::{Request, Status};
-
-use crate::error;
 
 /// The controllers' word for it, whatever its value. A caller who sends it gets less, never more.
 const CONTAINERS_ONLY: &str = "roadstead-containers-only";

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use agent_engine::{Container, Usage};
+use agent_node::error;
 use proto::v1;
 use tonic::Status;
 
 use super::Api;
-use crate::error;
 
 pub(super) async fn one(
     api: &Api,

@@ -8,6 +8,7 @@ use agent_engine::network::NetworkError;
 use agent_engine::network::floating::election::{Decision, Election, Observed, SILENCE, Survey};
 use agent_engine::network::floating::{Addresses, Interface};
 use agent_engine::problems;
+use agent_node::error::describe;
 use proto::v1::{FailoverReport, FloatingPlan};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -17,7 +18,6 @@ use super::exchange::{self, Exchange};
 use super::hook::Hook;
 use super::{Options, Shared};
 use crate::config::Config;
-use crate::error::describe;
 use crate::identity::Identity;
 
 /// The router's time to answer.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use agent_engine::problems;
+use agent_node::link::Link;
 use proto::v1::RenewRequest;
 use proto::v1::identity_client::IdentityClient;
 use rustls::pki_types::CertificateDer;
@@ -17,7 +18,6 @@ use tracing::{info, warn};
 use super::again::{Again, AgainError, Loss};
 use super::store::{Store, StoreError};
 use super::{Identity, IdentityError, Validity, key_and_request};
-use crate::session::Link;
 use crate::tls::{self, DialError};
 
 /// Pause after a renewal that failed.

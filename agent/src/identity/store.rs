@@ -158,7 +158,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
 }
 
 /// Replaces a file, whole or not at all, durably and readable by root only.
-pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+pub fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     let failed = |source| StoreError::File { action: "write", path: path.to_owned(), source };
     let temporary = path.with_extension("new");
     let mut file = OpenOptions::new()

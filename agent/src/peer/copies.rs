@@ -4,16 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use agent_base::now_ms;
 use agent_engine::Engine;
 use agent_engine::image::{Pins, Reference};
+use agent_node::link::Link;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use super::Neighbours;
-use crate::clock::now_ms;
-use crate::session::Link;
 
 /// Between two attempts to fetch or remove an image, unless the controller has news.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_node::link::Link;
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1::node_link_server::NodeLink;
 use proto::v1::{AnnounceControllersRequest, AnnounceControllersResponse, RelayedBytes};
@@ -12,7 +13,6 @@ use tokio_util::io::ReaderStream;
 use tonic::{Request, Response, Status};
 
 use super::directory;
-use crate::session::Link;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER_BYTES: usize = 64 << 10;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use agent_engine::container::usage::Meter;
 use agent_engine::{Container, Interface};
+use agent_node::host;
 use container_spec::task::STACK_LABEL;
 use metrics::{Labels, Metrics};
 
@@ -97,7 +98,7 @@ pub(super) fn add_container(metrics: &mut Metrics, labels: &Labels, meter: &Mete
     let Some((detail, sample)) = meter.detail().zip(meter.sample()) else { return };
     let config = &meter.container.config;
     let mut series = Series(metrics, labels);
-    series.add("container_last_seen", "The Unix time of this scrape.", crate::clock::now_ms() / 1000);
+    series.add("container_last_seen", "The Unix time of this scrape.", agent_base::now_ms() / 1000);
     let started = meter.container.started_at_ms.map(|ms| ms / 1000);
     series.add("container_start_time_seconds", "When it started, as Unix time.", started);
     series.add("container_threads", "Processes and threads.", sample.pids);
@@ -157,7 +158,7 @@ pub(super) fn add_container(metrics: &mut Metrics, labels: &Labels, meter: &Mete
 /// To cAdvisor the host is the container `/`.
 pub(super) fn add_host(metrics: &mut Metrics, host: &Host) {
     let mut machine = Series(metrics, &Labels::NONE);
-    let cores = crate::session::host::capacity().nano_cpus / 1_000_000_000;
+    let cores = host::capacity().nano_cpus / 1_000_000_000;
     machine.add("machine_cpu_cores", "Logical processors.", cores);
     machine.add("machine_memory_bytes", "Installed memory.", host.memory_total_bytes);
     let mut root = Series(metrics, &Labels::new([("id", "/")]));

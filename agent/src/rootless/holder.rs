@@ -12,6 +12,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use agent_engine::new_namespaces;
+use agent_node::rootless::NETWORK;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind, mount_change};
@@ -22,8 +23,6 @@ use super::ids::Ids;
 use super::uplink::Uplink;
 use super::{Error, own_cgroup, scope};
 
-/// The network namespace. This and the locks are in the run directory.
-pub(super) const NETWORK: &str = "rootless.netns";
 /// Locked by the holder, in the way that tells its process ID.
 const HOLDER_LOCK: &str = "holder.lock";
 /// Shared by the agents that use the namespaces. The holder has it alone when it ends.

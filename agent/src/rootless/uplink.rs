@@ -9,9 +9,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use agent_node::rootless::NETWORK;
 use rustix::pty::{self, OpenptFlags};
 
-use super::holder::NETWORK;
 use super::is_installed;
 
 const TUN: &str = "/dev/net/tun";

@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use super::Node;
+use crate::swarm::addresses;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -37,7 +38,7 @@ impl Addresses {
     pub(super) async fn changed(&self) {
         let Some(detected) = self.detected else { return std::future::pending().await };
         let is_outdated =
-            || detected.is_loopback() && !agent_engine::is_rootless() && crate::swarm::routed(None).is_some();
+            || detected.is_loopback() && !agent_engine::is_rootless() && addresses::routed(None).is_some();
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             if !dial::is_local(detected) || is_outdated() {
@@ -50,7 +51,7 @@ impl Addresses {
 /// A node that reaches its controller over loopback must be reachable for the hosts that join later.
 async fn own_address(source: IpAddr, listens_everywhere: bool) -> IpAddr {
     let outward = match source.is_loopback() && listens_everywhere && !agent_engine::is_rootless() {
-        true => crate::swarm::outward().await.unwrap_or(source),
+        true => addresses::outward().await.unwrap_or(source),
         false => source,
     };
     agent_engine::network::floating::own_address(outward).await

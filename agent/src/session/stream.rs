@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use agent_node::host;
+use agent_node::link::Link;
 use agent_task::assignment::{AssignmentSet, ChainError};
 use prost::Message as _;
 use proto::Streaming;
@@ -21,7 +23,7 @@ use tracing::{info, warn};
 
 use super::abilities::Abilities;
 use super::address::Addresses;
-use super::{Link, Session, health, host};
+use super::{Session, health, register};
 use crate::fabric::Fabric;
 use crate::identity::Identity;
 use crate::router::Router;
@@ -95,7 +97,7 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     let channel = tls::channel(stream).await?;
     let mut client = DispatchClient::new(channel.clone()).max_decoding_message_size(MESSAGE_MAX);
     let (up, waiting) = mpsc::channel(QUEUE);
-    let mut register = host::register(&session.node, &addresses, abilities);
+    let mut register = register::register(&session.node, &addresses, abilities);
     let disk = register.disk_percent;
     register.roots = identity.root_hashes().map(hex::encode).collect();
     register.tunnel_key = session.duties.fabric.as_ref().map(Fabric::tunnel_key).unwrap_or_default();
@@ -293,7 +295,7 @@ async fn with_heartbeats(
 }
 
 async fn send_heartbeat(up: &mpsc::Sender<SessionRequest>, router: &Router) -> Result<(), SessionError> {
-    let heartbeat = Heartbeat { clock_ms: crate::clock::now_ms(), challenge_ids: router.challenge_ids() };
+    let heartbeat = Heartbeat { clock_ms: agent_base::now_ms(), challenge_ids: router.challenge_ids() };
     send(up, Up::Heartbeat(heartbeat)).await
 }
 

@@ -221,7 +221,7 @@ impl Controller {
 
     async fn spawn(&self, mut command: Command, addresses: &Addresses) -> Result<(), Error> {
         // It says that it is ready as it would to systemd.
-        let name = format!("roadstead-controller-{}-{}", std::process::id(), crate::clock::now_ms());
+        let name = format!("roadstead-controller-{}-{}", std::process::id(), agent_base::now_ms());
         let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
         socket.set_nonblocking(true)?;
         let socket = tokio::net::UnixDatagram::from_std(socket)?;

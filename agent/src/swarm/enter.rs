@@ -4,6 +4,7 @@ use std::net::{IpAddr, TcpListener};
 use std::time::Duration;
 
 use agent_engine::network::host_address;
+use agent_node::{error, rootless};
 use proto::v1::controllers_client::ControllersClient;
 use proto::v1::key_lock_client::KeyLockClient;
 use proto::v1::node::Availability;
@@ -106,13 +107,13 @@ impl Shared {
             ));
         }
         if agent_engine::is_rootless() {
-            return Err(Status::failed_precondition(crate::rootless::NO_CLUSTER));
+            return Err(Status::failed_precondition(rootless::NO_CLUSTER));
         }
         Ok(())
     }
 
     async fn choose(&self, asked: &NodeOptions, toward: Option<IpAddr>) -> Result<Addresses, Status> {
-        let host = host_address::all().await.map_err(|error| failed(crate::error::describe(&error)))?;
+        let host = host_address::all().await.map_err(|error| failed(error::describe(&error)))?;
         let mut addresses = Addresses::choose(asked, &self.parts.config, &host, addresses::routed(toward))
             .map_err(Status::invalid_argument)?;
         addresses.follow(&host);

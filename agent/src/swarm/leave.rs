@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_node::error::describe;
 use agent_task::assignment::Change;
 use proto::v1::SetNodeRoleRequest;
 use proto::v1::swarm_client::SwarmClient;
@@ -11,7 +12,6 @@ use tracing::{info, warn};
 
 use super::Shared;
 use super::service::{connect, failed};
-use crate::error::describe;
 use crate::router;
 
 /// For the other managers to go on without this one.

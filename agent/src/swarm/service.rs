@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_docker::{Controllers, Member};
+use agent_node::link::Link;
 use futures::future::BoxFuture;
 use proto::v1::local_cluster_server::LocalCluster;
 use proto::{Reply, v1};
@@ -14,7 +15,6 @@ use tonic::{Request, Response, Status};
 use super::controller::Error;
 use super::{Shared, Swarm};
 use crate::identity::Identity;
-use crate::session::Link;
 use crate::tls;
 
 /// For one call to a controller, including an election.

@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use agent_engine::Engine;
 use agent_engine::image::Reference;
 use agent_engine::volume::Archive;
+use agent_node::error::describe;
 use container_spec::mount::{Kind, Mount};
 use container_spec::task::PROJECT_PATH_LABEL;
 use proto::v1::TaskAssignment;
-
-use crate::error::describe;
 
 /// Keeps the image's content out of these volumes, and names those that are made for this task alone.
 pub(super) fn prepare_mounts(task: &TaskAssignment, mounts: &mut [Mount]) {

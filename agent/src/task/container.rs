@@ -13,6 +13,9 @@ use agent_engine::image::Reference;
 use agent_engine::isolation::NetworkMode;
 use agent_engine::network::spec::EndpointSpec;
 use agent_engine::{Container, ContainerState, Engine, EngineError, PortMapping};
+use agent_node::error::{describe, of_service_image};
+use agent_node::link::Link;
+use agent_node::{convert, host, telemetry};
 use agent_task::overlap::Writer;
 use agent_task::ports::Probe;
 use proto::v1::{NetworkAddress, TaskAssignment, TaskState};
@@ -24,15 +27,11 @@ use super::fetch::Fetcher;
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::{Failure, World};
-use super::{HOSTNAME_DIGITS, hook};
-use super::{archive, file, generic, probe, stack, writers};
-use crate::error::{describe, of_service_image};
+use super::{HOSTNAME_DIGITS, archive, file, generic, hook, probe, stack, writers};
 use crate::fabric::Fabric;
 use crate::peer::Neighbours;
 use crate::publish::Publisher;
-use crate::session::{Link, host};
 use crate::volume::ClusterVolumes;
-use crate::{convert, telemetry};
 
 /// Until a task that is not wanted any more is told to end: the controller tells all nodes within 100 ms that it takes no
 /// new connections, and each of them changes its packet filter at once.

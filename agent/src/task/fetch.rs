@@ -4,6 +4,7 @@
 
 use agent_engine::Engine;
 use agent_engine::image::{PullError, PullOptions, Reference, Source};
+use agent_node::convert;
 use proto::v1::{PeerNode, RegistryAuth};
 use tracing::{Instrument, info};
 
@@ -54,7 +55,7 @@ impl Fetcher {
         let options = PullOptions {
             platform: None,
             // Without credentials of the service the node's own are taken, which its helpers may renew.
-            login: auth.filter(|auth| auth.registry == image.domain()).map(crate::api::credentials),
+            login: auth.filter(|auth| auth.registry == image.domain()).map(convert::credentials),
             peers: self.neighbours.among(nodes, grant),
             source: if is_nearby { Source::PeersFirst } else { Source::Registry },
             is_task: true,

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use agent_engine::{Engine, ExecConfig};
+use agent_node::error::describe;
 use proto::v1::Hook;
-
-use crate::error::describe;
 
 /// For each command. One that takes longer ends with its container.
 const TIMEOUT: Duration = Duration::from_secs(300);

@@ -4,11 +4,10 @@ use std::io::{BufRead as _, BufReader};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use agent_base::now_ms;
 use agent_engine::Engine;
 use agent_task::ports::{self, Probe};
 use tokio::net::TcpStream;
-
-use crate::clock::now_ms;
 
 /// The container is on this host, so only a packet filter makes a connection take this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);

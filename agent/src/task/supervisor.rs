@@ -7,6 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_base::now_ms;
+use agent_node::telemetry;
+use agent_task::assignment::Change;
+use agent_task::machine::{self, Action, Desired, Health, Observed, Seen, Task, retry_pause};
+use agent_task::overlap;
+use agent_task::ports::{Probe, Watch};
+use agent_task::status::Status;
 use proto::v1::{TaskAssignment, TaskState};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -16,14 +23,7 @@ use tracing::{Instrument, debug, info, warn};
 use super::admission::Admission;
 use super::work::perform;
 use super::world::{Failure, World};
-use crate::clock::now_ms;
 use crate::report::Reports;
-use crate::telemetry;
-use agent_task::assignment::Change;
-use agent_task::machine::{self, Action, Desired, Health, Observed, Seen, Task, retry_pause};
-use agent_task::overlap;
-use agent_task::ports::{Probe, Watch};
-use agent_task::status::Status;
 
 /// Messages that may wait; the session pauses when there are more.
 const QUEUE: usize = 256;

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_base::now_ms;
+use agent_node::telemetry;
 use agent_task::machine::Action;
 use proto::v1::TaskAssignment;
 use tokio_util::sync::CancellationToken;
@@ -10,8 +12,6 @@ use tracing::warn;
 
 use super::admission::Admission;
 use super::world::{Failure, World};
-use crate::clock::now_ms;
-use crate::telemetry;
 
 /// Does one piece of work, in a span that tells whether it failed.
 pub(super) async fn perform<W: World>(

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use agent_base::now_ms;
 use agent_engine::storage::{Error, image, restic, rsync};
 use agent_engine::volume::{Role, Stored};
 use proto::v1::volume_data_server::VolumeData;
@@ -10,7 +11,6 @@ use proto::{Reply, Responses, v1};
 use tonic::{Request, Response, Status};
 
 use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
-use crate::clock::now_ms;
 
 /// How long the changes of a volume are watched, to tell how much would be left for the pause.
 const SAMPLE: Duration = Duration::from_secs(1);

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agent_base::now_ms;
 use agent_engine::ExecConfig;
 use agent_engine::storage::Error;
 use agent_engine::storage::restic::{NewBackup, Repository};
@@ -18,7 +19,6 @@ use super::backup_api::Coordinator;
 use super::controllers::report;
 use super::repository::{clean_up, owner};
 use super::{Assigned, ClusterVolumes, Fault};
-use crate::clock::now_ms;
 
 /// Until a backup that has failed is tried again, at most.
 const RETRY: Duration = Duration::from_secs(300);

@@ -4,7 +4,9 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use agent_base::now_ms;
 use agent_engine::storage::Error;
+use agent_node::error::describe;
 use container_spec::mount::cluster::MAX_SIZE;
 use proto::v1::node_backups_server::NodeBackups;
 use proto::{Reply, Responses, Streaming, v1};
@@ -14,8 +16,6 @@ use tonic::{Request, Response, Status};
 
 use super::repository::{clean_up, shown};
 use super::{ClusterVolumes, Fault, POLL};
-use crate::clock::now_ms;
-use crate::error::describe;
 
 const MAX_STATE_BYTES: usize = 2 << 30;
 /// A controller may ask for a backup this much sooner than the session brings its settings.

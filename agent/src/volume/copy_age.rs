@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use agent_base::now_ms;
 use agent_engine::volume::{Role, Stored};
-
-use crate::clock::now_ms;
 
 /// Has one line: the time in milliseconds, and the snapshot. It is not synced: an older one only makes the copy seem older.
 const FILE: &str = "current";

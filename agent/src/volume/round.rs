@@ -10,7 +10,9 @@ use agent_engine::image::Reference;
 use agent_engine::storage::rsync::Mirror;
 use agent_engine::storage::{Error, tool};
 use agent_engine::volume::{Role as MarkRole, Stored};
-use agent_task::volume::{self as rules, Step};
+use agent_node::error::of_service_image;
+use agent_task::volume as rules;
+use agent_task::volume::Step;
 use proto::v1::volume_assignment::Role;
 use proto::v1::volume_report::Kind;
 use proto::v1::{MoveImage, OpenVolumesRequest, OpenedVolume, PeerNode, VolumeReport};
@@ -21,7 +23,6 @@ use super::copy_age::{self, Current};
 use super::pull::{Client, Remote};
 use super::worker::mark;
 use super::{Assigned, ClusterVolumes, Fault, on_disk, snapshot_name};
-use crate::error::of_service_image;
 
 const RETRY: Duration = Duration::from_millis(500);
 const BUSY_RETRY: Duration = Duration::from_millis(50);
@@ -149,7 +150,7 @@ impl ClusterVolumes {
             let by_name = |snapshot: &String| Current {
                 snapshot: snapshot.clone(),
                 age: Duration::from_millis(
-                    crate::clock::now_ms().saturating_sub(snapshot_name::time(snapshot)),
+                    agent_base::now_ms().saturating_sub(snapshot_name::time(snapshot)),
                 ),
             };
             let noted = copy_age::read(&stored).filter(|noted| snapshots.contains(&noted.snapshot));

@@ -188,7 +188,7 @@ impl ClusterVolumes {
     /// The name for snapshots that are taken now. `last` is the time in the one before.
     pub(super) fn next_snapshot(last: &mut u64, existing: &[String], epoch: u64, label: &str) -> String {
         let newest = existing.iter().map(|name| snapshot_name::time(name)).max().unwrap_or_default();
-        *last = crate::clock::now_ms().max(newest + 1).max(*last + 1);
+        *last = agent_base::now_ms().max(newest + 1).max(*last + 1);
         snapshot_name::new(epoch, *last, label)
     }
 

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use agent_base::now_ms;
 use agent_engine::volume::{Stored, VolumeError, is_set_aside};
 use container_spec::mount::backup::GRACE_PERIOD;
 use proto::v1::volume_assignment::Role;
 use proto::v1::{DiskVolume, RenameVolumeRequest, ReportTrashRequest, TrashEntry};
 
 use super::{ClusterVolumes, Fault, archive, controllers, inventory};
-use crate::clock::now_ms;
 
 /// Between two looks at the disk.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(2);

@@ -2,6 +2,7 @@
 
 use agent_engine::ImportOptions;
 use agent_engine::image::{Platform, PullProgress};
+use agent_node::error;
 use bytes::Bytes;
 use futures::StreamExt;
 use proto::{Responses, Streaming, v1};
@@ -13,7 +14,6 @@ use tracing::Instrument;
 use super::platform;
 use super::service::optional;
 use crate::api::{Api, STREAM_QUEUE};
-use crate::error;
 
 /// Pieces of an archive that wait for the disk.
 const PIECES: usize = 4;

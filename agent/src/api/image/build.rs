@@ -1,14 +1,14 @@
 //! The gRPC service `Builds`: the build cache.
 
+use agent_base::now_ms;
 use agent_engine::content::Digest;
 use agent_engine::image::{CacheFilter, CachedStep, DraftLayer};
+use agent_node::error;
 use proto::v1::builds_server::Builds;
 use proto::{Reply, v1};
 use tonic::Request;
 
 use crate::api::{Api, traced};
-use crate::clock::now_ms;
-use crate::error;
 
 #[tonic::async_trait]
 impl Builds for Api {

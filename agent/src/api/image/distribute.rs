@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use agent_engine::image::{Blob, Receiving};
+use agent_node::error;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use proto::v1::receive_image_request::Message;
@@ -15,7 +16,7 @@ use tonic::Status;
 use tracing::{Instrument as _, info};
 
 use crate::api::Api;
-use crate::{error, hello};
+use crate::hello;
 
 /// Pieces of a blob that wait for the disk.
 const PIECES: usize = 4;

@@ -1,6 +1,7 @@
 //! The gRPC service `Images`: requests handed on to the engine, its answers as messages.
 
 use agent_engine::image::{Description, Removal};
+use agent_node::error;
 use proto::v1::images_server::Images;
 use proto::{Reply, Responses, Streaming, v1};
 use serde_json::json;
@@ -8,7 +9,6 @@ use tonic::{Request, Status};
 
 use super::{archive, distribute, filter, image, platform, reference, usage};
 use crate::api::{Api, traced};
-use crate::error;
 
 #[tonic::async_trait]
 impl Images for Api {

@@ -1,12 +1,12 @@
 //! The ImageTrust service: this host's verdict on an image, and signatures for the controller to verify.
 
+use agent_node::error;
 use proto::v1::image_trust_server::ImageTrust;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use crate::api::Api;
 use crate::api::push::login;
-use crate::error;
 
 #[tonic::async_trait]
 impl ImageTrust for Api {

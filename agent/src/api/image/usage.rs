@@ -1,10 +1,10 @@
 //! What images, containers and volumes take of the disk.
 
+use agent_node::error;
 use proto::v1;
 use tonic::Status;
 
 use crate::api::Api;
-use crate::error;
 
 pub(super) async fn of(api: &Api) -> Result<v1::DiskUsageResponse, Status> {
     let usage = api.engine.disk_usage().await.map_err(|fault| error::engine(&fault))?;

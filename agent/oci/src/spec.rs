@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use agent_engine::oci::{OciError, example};
 
-pub(super) fn spec(bundle: Option<&Path>) -> Result<ExitCode, OciError> {
+pub(crate) fn spec(bundle: Option<&Path>) -> Result<ExitCode, OciError> {
     let path = bundle.unwrap_or(Path::new(".")).join("config.json");
     let failed = |source| OciError::Io { action: format!("write {}", path.display()), source };
     let text =

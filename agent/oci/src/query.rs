@@ -9,11 +9,11 @@ use serde::Serialize;
 use super::cli::Format;
 use super::say;
 
-pub(super) fn state(runtime: &Runtime, id: &str) -> Result<ExitCode, OciError> {
+pub(crate) fn state(runtime: &Runtime, id: &str) -> Result<ExitCode, OciError> {
     say_json(&runtime.state(id)?)
 }
 
-pub(super) fn list(runtime: &Runtime, format: Format, quiet: bool) -> Result<ExitCode, OciError> {
+pub(crate) fn list(runtime: &Runtime, format: Format, quiet: bool) -> Result<ExitCode, OciError> {
     let views = runtime.list()?;
     if quiet {
         return say(&views.iter().map(|view| format!("{}\n", view.id)).collect::<String>());
@@ -38,7 +38,7 @@ pub(super) fn list(runtime: &Runtime, format: Format, quiet: bool) -> Result<Exi
     say(&table)
 }
 
-pub(super) fn ps(runtime: &Runtime, id: &str, format: Format) -> Result<ExitCode, OciError> {
+pub(crate) fn ps(runtime: &Runtime, id: &str, format: Format) -> Result<ExitCode, OciError> {
     let pids = runtime.processes(id)?;
     if format == Format::Json {
         return say_json(&pids);
@@ -54,7 +54,7 @@ pub(super) fn ps(runtime: &Runtime, id: &str, format: Format) -> Result<ExitCode
     say(&table)
 }
 
-pub(super) fn features() -> Result<ExitCode, OciError> {
+pub(crate) fn features() -> Result<ExitCode, OciError> {
     say_json(&can())
 }
 

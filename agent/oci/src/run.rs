@@ -8,7 +8,7 @@ use super::cli::Running;
 use super::lifecycle::{asked, seal};
 use super::log::Log;
 
-pub(super) fn run(runtime: &Runtime, arguments: &Running, log: &Log<'_>) -> Result<ExitCode, OciError> {
+pub(crate) fn run(runtime: &Runtime, arguments: &Running, log: &Log<'_>) -> Result<ExitCode, OciError> {
     seal()?;
     let making = &arguments.making;
     let console = match (&making.console_socket, arguments.detach) {
@@ -35,7 +35,7 @@ pub(super) fn run(runtime: &Runtime, arguments: &Running, log: &Log<'_>) -> Resu
 }
 
 /// Passes the terminal on, if there is one, and answers the exit code.
-pub(super) fn finish(created: &Created) -> Result<u8, OciError> {
+pub(crate) fn finish(created: &Created) -> Result<u8, OciError> {
     if let Some(master) = &created.master {
         let action = || "relay the terminal".to_owned();
         relay(master).map_err(|source| OciError::Io { action: action(), source })?;

@@ -1,16 +1,11 @@
 //! What this host is and has, for the scheduler.
 
 use std::fs;
-
 use std::path::Path;
 
+use agent_engine::CgroupLayout;
 use disk::Room;
-use proto::v1::{Register, Resources};
-
-use super::{Node, abilities::Abilities, address::Addresses};
-
-/// The newest generation of specifications that this agent runs as they are meant.
-const GENERATION: u32 = 15;
+use proto::v1::Resources;
 
 /// The host's name, reduced to what a node may be called.
 pub fn name() -> String {
@@ -38,45 +33,6 @@ pub fn kernel() -> String {
 /// Whether this host is the virtual machine of WSL 2, by its kernel, or of Lima, by the disk with its settings.
 pub fn is_desktop() -> bool {
     kernel().contains("-microsoft-") || std::path::Path::new("/mnt/lima-cidata").is_dir()
-}
-
-/// What proves after a leave that this is the same host; empty if it cannot be kept.
-fn secret(data_dir: &Path) -> String {
-    let path = data_dir.join("host-secret");
-    let create = || {
-        agent_engine::new_id()
-            .ok()
-            .filter(|secret| crate::identity::store::write(&path, secret.as_bytes()).is_ok())
-    };
-    fs::read_to_string(&path).ok().or_else(create).unwrap_or_default()
-}
-
-/// How this node introduces itself.
-pub(super) fn register(node: &Node, addresses: &Addresses, abilities: Abilities) -> Register {
-    Register {
-        name: node.name.clone(),
-        address: addresses.api.clone(),
-        data_address: addresses.data.map(|address| address.to_string()).unwrap_or_default(),
-        local_address: addresses.source.map(|address| address.to_string()).unwrap_or_default(),
-        host_secret: secret(&node.data_dir),
-        metrics_address: node.metrics_address.map(|address| address.to_string()).unwrap_or_default(),
-        labels: node.labels.clone().into_iter().collect(),
-        capacity: Some(capacity()),
-        generic_resources: node.generic_resources.clone(),
-        agent_version: env!("CARGO_PKG_VERSION").to_owned(),
-        os: os(),
-        architecture: std::env::consts::ARCH.to_owned(),
-        kernel: kernel(),
-        disk_percent: disk_percent(&node.data_dir),
-        clock_ms: crate::clock::now_ms(),
-        generation: GENERATION,
-        max_tasks: node.max_tasks,
-        runs_32_bit: agent_engine::image::Platform::compat().is_some(),
-        lacks_btrfs: !abilities.btrfs,
-        cannot_copy_volumes: !abilities.rsync,
-        cannot_back_up: !abilities.restic,
-        ..Register::default()
-    }
 }
 
 /// How much it has of what containers share.
@@ -116,6 +72,11 @@ pub fn os() -> String {
     let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let name = release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="));
     name.map_or("Linux", |name| name.trim_matches('"')).to_owned()
+}
+
+/// "v1", "v2" or "hybrid"; `None` on a host without cgroups.
+pub fn cgroup_version() -> Option<&'static str> {
+    CgroupLayout::detect().ok().map(|layout| layout.version())
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 /// Run containers from OCI bundles.
 #[derive(Debug, Parser)]
 #[command(name = "agent-oci", version = concat!(env!("CARGO_PKG_VERSION"), "\nspec: 1.2.0"))]
-pub(super) struct Cli {
+pub(crate) struct Cli {
     /// Directory for container state
     #[arg(long, global = true, value_name = "DIR", default_value = "/run/agent-oci")]
     pub(super) root: PathBuf,
@@ -31,7 +31,7 @@ pub(super) struct Cli {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Verb {
+pub(crate) enum Verb {
     /// Create a container from a bundle; its process does not run until `start`
     Create(Making),
     /// Start the process of a created container
@@ -107,13 +107,13 @@ pub(super) enum Verb {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Format {
+pub(crate) enum Format {
     Table,
     Json,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Making {
+pub(crate) struct Making {
     /// ID for the new container
     pub(super) id: String,
     /// Path of the bundle directory
@@ -137,7 +137,7 @@ pub(super) struct Making {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Running {
+pub(crate) struct Running {
     #[command(flatten)]
     pub(super) making: Making,
     /// Run the container in the background
@@ -149,7 +149,7 @@ pub(super) struct Running {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Executing {
+pub(crate) struct Executing {
     /// Container ID
     pub(super) id: String,
     /// Command and arguments, unless --process is given
@@ -191,7 +191,7 @@ pub(super) struct Executing {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Updating {
+pub(crate) struct Updating {
     /// Container ID
     pub(super) id: String,
     /// JSON file with the `linux.resources` object of an OCI configuration, or `-` for standard input

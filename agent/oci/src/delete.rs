@@ -6,7 +6,7 @@ use agent_engine::oci::{OciError, Runtime};
 
 use super::log::Log;
 
-pub(super) fn delete(runtime: &Runtime, id: &str, force: bool, log: &Log<'_>) -> Result<ExitCode, OciError> {
+pub(crate) fn delete(runtime: &Runtime, id: &str, force: bool, log: &Log<'_>) -> Result<ExitCode, OciError> {
     for complaint in runtime.delete(id, force)? {
         log.warning(&complaint);
     }

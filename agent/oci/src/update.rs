@@ -8,7 +8,7 @@ use agent_engine::oci::{LinuxCpu, LinuxMemory, LinuxPids, LinuxResources, OciErr
 
 use super::cli::Updating;
 
-pub(super) fn update(runtime: &Runtime, arguments: &Updating) -> Result<ExitCode, OciError> {
+pub(crate) fn update(runtime: &Runtime, arguments: &Updating) -> Result<ExitCode, OciError> {
     let resources = match &arguments.resources {
         Some(path) => read(path)?,
         None => given(arguments),

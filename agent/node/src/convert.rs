@@ -9,13 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_engine::container::health::HealthStatus;
+use agent_engine::image::Credentials;
 use agent_engine::network::HostPorts;
 use agent_engine::{
     Container, ContainerConfig, ContainerState, EngineError, Logging, PortMapping, PublishedPort, WindowSize,
 };
-pub use container_spec::Invalid;
 use container_spec::task::TaskOptions;
 use proto::v1;
+
+pub use container_spec::Invalid;
 
 fn invalid<T>(field: &'static str, rule: impl Into<String>) -> Result<T, Invalid> {
     Err(Invalid { field, rule: rule.into() })
@@ -179,6 +181,15 @@ pub fn service_ports(containers: &[Arc<Container>], leaving: &BTreeSet<String>) 
         }
     }
     ports
+}
+
+/// Credentials as the engine takes them.
+pub fn credentials(auth: &v1::RegistryAuth) -> Credentials {
+    if auth.identity_token.is_empty() {
+        Credentials::password(&auth.username, &auth.password)
+    } else {
+        Credentials::identity_token(&auth.identity_token)
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use super::cli::Executing;
 use super::lifecycle::seal;
 use super::run::finish;
 
-pub(super) fn exec(runtime: &Runtime, arguments: &Executing) -> Result<ExitCode, OciError> {
+pub(crate) fn exec(runtime: &Runtime, arguments: &Executing) -> Result<ExitCode, OciError> {
     seal()?;
     let mut process = match &arguments.process {
         Some(path) => read(path)?,

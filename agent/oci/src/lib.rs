@@ -5,6 +5,7 @@
 //! [`agent_engine::oci`]; here are only words.
 //!
 //! Deliberately absent: checkpoints, and the systemd cgroup manager, which is refused.
+#![forbid(unsafe_code)]
 
 mod cli;
 mod delete;

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Where complaints go.
 #[derive(Debug)]
-pub(super) struct Log<'a> {
+pub(crate) struct Log<'a> {
     file: Option<&'a Path>,
     json: bool,
     debug: bool,
