@@ -1,6 +1,6 @@
 //! The gRPC service `NodeControl` and those beside it: what this agent does on its own host. One
 //! resource per file; here requests are only handed on, each within the trace of
-//! its caller. Who may call is decided by [`crate::server`], before.
+//! its caller. Who may call is decided by [`agent_identity::server`], before.
 
 mod attach;
 mod container;
@@ -23,6 +23,8 @@ mod task_logs;
 mod usage;
 mod volume;
 
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
+
 use agent_engine::Engine;
 use agent_node::link::Link;
 use agent_node::shutdown::Shutdown;
@@ -30,6 +32,7 @@ use agent_node::telemetry::{record_failure, request_span};
 use proto::v1::node_control_server::NodeControl;
 use proto::{Reply, Responses, Streaming, v1};
 use tokio::sync::watch;
+use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
@@ -236,4 +239,27 @@ impl NodeControl for Api {
     ) -> Reply<Responses<v1::ContainerLogsResponse>> {
         traced("ContainerLogs", request, async |request| log::read(self, &request)).await
     }
+}
+
+/// All services of a node.
+pub fn services(api: &Api) -> Routes {
+    proto::routes(
+        proto::reflection::add_to(api.builder.routes(), v1::Daemon::Agent),
+        [
+            v1::node_control_server::service(api.clone()),
+            v1::events_server::service(api.clone()),
+            v1::task_logs_server::service(api.clone()),
+            v1::exec_server::service(api.clone()),
+            v1::container_files_server::service(api.clone()),
+            v1::container_ports_server::service(api.clone()),
+            v1::registries_server::service(api.clone()),
+            v1::volumes_server::service(api.clone()),
+            v1::volume_data_server::service(api.volumes.clone()),
+            v1::node_backups_server::service(api.volumes.clone()).max_decoding_message_size(64 << 20),
+            v1::networks_server::service(api.clone()),
+            v1::images_server::service(api.clone()),
+            v1::image_trust_server::service(api.clone()),
+            v1::builds_server::service(api.clone()),
+        ],
+    )
 }

@@ -4,6 +4,9 @@
 
 use std::sync::Arc;
 
+use agent_identity::rejoin::Rejoin;
+use agent_identity::store::Store;
+use agent_identity::{Identity, join, renew, server};
 use agent_node::link::Link;
 use proto::v1;
 use tokio::net::TcpListener;
@@ -11,22 +14,18 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::api::Api;
+use crate::api::{self, Api};
 use crate::config::Config;
 use crate::daemon::Failure;
 use crate::duties::Duties;
 use crate::fabric::Fabric;
 use crate::floating::Floating;
-use crate::identity::again::Again;
-use crate::identity::store::Store;
-use crate::identity::{Identity, join, renew};
 use crate::peer::link::LinkApi;
 use crate::peer::share::Share;
 use crate::peer::{Channels, Neighbours};
 use crate::registry::Registry;
 use crate::report::Reports;
 use crate::router::Router;
-use crate::server;
 use crate::session::backoff::Backoff;
 use crate::session::{Node, Session};
 use crate::task::supervisor::Handle;
@@ -79,7 +78,7 @@ impl Cluster {
         let images = self.api.engine.images();
         let channels = Channels::new(current.clone());
         let registry = Registry::new(images.clone(), Arc::clone(&channels), self.stop.clone());
-        let mut services = registry.add_to(server::services(&self.api));
+        let mut services = registry.add_to(api::services(&self.api));
         if let Some(sharing) = self.config.sharing() {
             self.neighbours.join(current.clone());
             let share = Share::new(images.clone(), channels, sharing.streams, sharing.rate);
@@ -124,8 +123,11 @@ impl Cluster {
             self.api.link.clone(),
             self.api.shutdown.clone(),
         ));
-        let again =
-            Again { token: self.config.token, name: self.node.name.clone(), duties: Some(duties.clone()) };
+        let again = Rejoin {
+            token: self.config.token,
+            name: self.node.name.clone(),
+            duties: Some(Arc::new(duties.clone())),
+        };
         let session = Session {
             renew: Arc::clone(&told),
             identity: current.clone(),
@@ -202,7 +204,7 @@ impl Cluster {
                     info!(node = identity.node_id, cluster = identity.cluster_id, "joined");
                     return Ok(Some(identity));
                 }
-                Err(error) if error.is_passing() => error,
+                Err(error) if error.is_transient() => error,
                 Err(error) => return Err(error.into()),
             };
             let pause = backoff.pause();

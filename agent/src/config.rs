@@ -12,12 +12,12 @@ use std::time::Duration;
 use agent_engine::ImageGc;
 use agent_engine::image::{RegistrySettings, SettingsError};
 use agent_engine::network::overlay::DATA_PORT;
+use agent_identity::JoinToken;
 use clap::Parser;
 use proto::v1::GenericResource;
 
 use self::generic::Stock;
 use crate::docker::DockerSocket;
-use crate::identity::JoinToken;
 
 /// The file of registries when none is named.
 const REGISTRIES: &str = "/etc/roadstead/registries.toml";

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use agent_docker::{Cluster, Scope, Settings};
 use agent_engine::Engine;
+use agent_identity::server::{self, ServerError};
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::UnixListenerStream;
@@ -19,7 +20,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::config::Config;
-use crate::server::{self, ServerError};
 use crate::swarm::Swarm;
 
 /// One of them, as `--docker-socket` has it: `PATH[,scope=read][,optional]` or `tcp://IP:PORT,certs=DIR[,scope=read]`.

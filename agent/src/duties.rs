@@ -1,11 +1,14 @@
 //! What this node does for the cluster: tasks, its networks and the ports that lead to them.
 
+use agent_identity::rejoin::EndDuties;
+use agent_task::assignment::Change;
+use futures::future::BoxFuture;
+
 use crate::fabric::Fabric;
 use crate::floating::Floating;
 use crate::router::Router;
 use crate::task::supervisor::Handle;
 use crate::volume::ClusterVolumes;
-use agent_task::assignment::Change;
 
 /// Where the cluster's wishes go.
 #[derive(Debug, Clone)]
@@ -24,15 +27,16 @@ pub struct Duties {
     pub registry: Option<std::sync::Arc<crate::registry::Registry>>,
 }
 
-impl Duties {
-    /// Ends all of it: the cluster does not know this node any more.
-    pub async fn end(&self) {
-        self.floating.tell(None, true);
-        self.router.tell(None, true);
-        self.volumes.iter().for_each(|volumes| volumes.tell(None, true));
-        self.tasks.assign(Change::Whole(Vec::new())).await;
-        if let Some(fabric) = &self.fabric {
-            fabric.tell("", None, true).await;
-        }
+impl EndDuties for Duties {
+    fn end(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            self.floating.tell(None, true);
+            self.router.tell(None, true);
+            self.volumes.iter().for_each(|volumes| volumes.tell(None, true));
+            self.tasks.assign(Change::Whole(Vec::new())).await;
+            if let Some(fabric) = &self.fabric {
+                fabric.tell("", None, true).await;
+            }
+        })
     }
 }

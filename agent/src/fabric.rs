@@ -15,6 +15,7 @@ use agent_engine::network::tunnel::PrivateKey;
 use agent_engine::network::tunnel::process::Launcher;
 use agent_engine::network::{NetworkError, UnderlayRules};
 use agent_engine::{Engine, problems};
+use agent_identity::directory;
 use agent_node::error::describe;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -278,7 +279,7 @@ impl Inner {
         routes.launcher = Some(self.launcher.clone());
         routes.underlay.controllers.extend(*self.controller.lock());
         *self.node_ids.lock() = known.node_ids();
-        crate::peer::directory::set(known.ways());
+        directory::set(known.ways());
         let underlay = UnderlayRules::new(&routes, *self.api.lock());
         let rules = known.rules();
         let marks = known.marks();

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_engine::network::floating::election::{Election, INTERVAL};
+use agent_identity::Identity;
 use agent_node::error::describe;
 use agent_node::shutdown::Shutdown;
 use parking_lot::Mutex;
@@ -27,7 +28,6 @@ use tracing::{error, warn};
 
 use self::member::Member;
 use crate::config::Config;
-use crate::identity::Identity;
 
 pub use self::exchange::Service;
 

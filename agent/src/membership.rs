@@ -10,6 +10,7 @@ use std::time::Duration;
 use agent_engine::container::ContainerEventKind;
 use agent_engine::network::AddressRequest;
 use agent_engine::{Container, Engine};
+use agent_identity::store::Store;
 use proto::v1::membership_client::MembershipClient;
 use proto::v1::{JoinNetworkRequest, LeaveNetworksRequest};
 use tokio::sync::broadcast::error::RecvError;
@@ -18,8 +19,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status};
 use tracing::debug;
-
-use crate::identity::store::Store;
 
 /// Removals within this time are told together.
 const MERGE: Duration = Duration::from_secs(1);

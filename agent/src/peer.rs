@@ -7,7 +7,6 @@
 
 mod channels;
 pub mod copies;
-pub(crate) mod directory;
 pub(crate) mod link;
 pub(crate) mod pace;
 mod remote;
@@ -17,14 +16,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use agent_engine::image::{Peer, Peers};
+use agent_identity::Identity;
 use parking_lot::{Mutex, MutexGuard};
 use proto::v1::{ClusterImages, PeerNode, ServicePeers};
 use tokio::sync::watch;
 
-pub use self::channels::Channels;
-pub(crate) use self::remote::dial;
-use crate::identity::Identity;
 use remote::Remote;
+
+pub use self::channels::Channels;
 
 /// Services whose nodes are remembered; the images of others come from their registries.
 const SERVICES: usize = 2048;

@@ -15,6 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use agent_identity::Identity;
 use agent_node::link::Link;
 use proto::v1::GenericResource;
 use tokio::runtime::{Builder, Handle};
@@ -24,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::duties::Duties;
-use crate::identity::Identity;
 use crate::peer::Neighbours;
 use crate::report::Reports;
 use crate::usage::Sampler;

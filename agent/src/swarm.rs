@@ -20,6 +20,7 @@ mod service;
 use std::net::TcpListener;
 use std::sync::{Arc, Once};
 
+use agent_identity::Identity;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -30,7 +31,6 @@ use self::addresses::Addresses;
 use self::controller::Controller;
 use crate::cluster::Cluster;
 use crate::daemon::Failure;
-use crate::identity::Identity;
 use crate::membership::Membership;
 
 pub use self::files::Files;

@@ -35,6 +35,7 @@ use agent_engine::container::mount::Mount;
 use agent_engine::storage::rsync::Directory;
 use agent_engine::volume::{Mark, Role, Slot, Stored, VolumeError, Volumes};
 use agent_engine::{Engine, EngineError, boot_ms, storage};
+use agent_identity::Identity;
 use agent_node::error::{self, describe};
 use agent_task::volume as rules;
 use agent_task::volume::OnDisk;
@@ -47,7 +48,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::identity::Identity;
 use crate::task::fetch::Fetcher;
 
 /// Transfers that one node receives at a time. The last pass of a move does not wait for them.

@@ -12,6 +12,9 @@ mod spec;
 
 pub use self::rpc::{Reply, Responses, Service, Streaming, routes};
 
+/// The path under which a node serves the cluster's registry to other nodes, as plain HTTP/2 beside gRPC.
+pub const REGISTRY_NODE_PREFIX: &str = "/roadstead.registry/";
+
 /// The label of a service that says from which sources `ctl deploy` built its image: `SOURCES@IMAGE_ID`.
 pub const BUILD_SOURCES_LABEL: &str = "roadstead.build-sources";
 

@@ -17,7 +17,7 @@ use tower::ServiceExt as _;
 
 use crate::endpoint::{self, Endpoint};
 use crate::error::{Code, Error, Result};
-use crate::{NODE_PREFIX, Registry};
+use crate::{REGISTRY_NODE_PREFIX, Registry};
 
 pub(crate) const DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 /// Longer than an election.
@@ -119,7 +119,7 @@ impl Call {
 
     /// Begins a request for another node.
     pub(crate) fn request(&self, method: Method, path: &str) -> Builder {
-        let uri = format!("{NODE_PREFIX}{}", path.trim_start_matches('/'));
+        let uri = format!("{REGISTRY_NODE_PREFIX}{}", path.trim_start_matches('/'));
         Request::builder()
             .method(method)
             .uri(uri)

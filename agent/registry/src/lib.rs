@@ -34,6 +34,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
 use http::{HeaderValue, Method};
+use proto::REGISTRY_NODE_PREFIX;
 use proto::v1::catalog_client::CatalogClient;
 use proto::v1::{LookupRequest, PeerNode};
 use tokio::net::TcpListener;
@@ -44,8 +45,6 @@ use crate::call::Call;
 use crate::endpoint::Endpoint;
 use crate::error::{Code, Result};
 
-/// What the paths of forwarded requests begin with, at a node's API.
-pub const NODE_PREFIX: &str = "/roadstead.registry/";
 /// The largest response of a controller: all tags of a repository, or all copies of a node.
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
@@ -85,7 +84,10 @@ impl Registry {
 
     /// Adds the route for forwarded requests to a node's API.
     pub fn add_to(self: &Arc<Self>, routes: Routes) -> Routes {
-        routes.into_axum_router().nest_service(NODE_PREFIX.trim_end_matches('/'), self.router(true)).into()
+        routes
+            .into_axum_router()
+            .nest_service(REGISTRY_NODE_PREFIX.trim_end_matches('/'), self.router(true))
+            .into()
     }
 
     /// Serves this node's router and its own pulls, in plain HTTP, for as long as it is polled.

@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
+use agent_identity::server::ServerError;
+use agent_identity::tls;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -13,7 +15,6 @@ use rustls::{RootCertStore, ServerConfig};
 use tokio::net::TcpListener;
 
 use super::Door;
-use crate::server::ServerError;
 
 /// Listens there.
 ///
@@ -47,7 +48,7 @@ pub(super) fn config(keys: &Path) -> Result<Arc<ServerConfig>, ServerError> {
     let chain = certificates("server-cert.pem")?;
     let key = PrivateKeyDer::from_pem_file(keys.join("server-key.pem"));
     let key = key.map_err(|error| failed("server-key.pem", format!("the key cannot be read: {error}")))?;
-    let provider = crate::tls::provider();
+    let provider = tls::provider();
     let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
     let clients = clients.map_err(|error| failed("ca.pem", error.to_string()))?;
     let config = ServerConfig::builder_with_provider(provider)

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use agent_engine::network::floating::Interface;
 use agent_engine::network::floating::election::{INTERVAL, Report, Role, SILENCE, Survey};
+use agent_identity::{Identity, peer, server, tls};
 use futures::future::join_all;
 use proto::Reply;
 use proto::v1::failover_client::FailoverClient;
@@ -24,8 +25,6 @@ use tonic::{Request, Response, Status};
 use tracing::debug;
 
 use super::{Floating, Shared};
-use crate::identity::Identity;
-use crate::{peer, server, tls};
 
 /// The largest message, in bytes: the reports of all routers.
 const MAX_MESSAGE: usize = 256 << 10;

@@ -8,6 +8,7 @@ use agent_engine::network::NetworkError;
 use agent_engine::network::floating::election::{Decision, Election, Observed, SILENCE, Survey};
 use agent_engine::network::floating::{Addresses, Interface};
 use agent_engine::problems;
+use agent_identity::Identity;
 use agent_node::error::describe;
 use proto::v1::{FailoverReport, FloatingPlan};
 use tokio::sync::watch;
@@ -18,7 +19,6 @@ use super::exchange::{self, Exchange};
 use super::hook::Hook;
 use super::{Options, Shared};
 use crate::config::Config;
-use crate::identity::Identity;
 
 /// The router's time to answer.
 const ROUTER_TIMEOUT: Duration = Duration::from_secs(1);

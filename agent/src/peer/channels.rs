@@ -5,15 +5,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agent_identity::{Identity, peer, tls};
 use agent_registry::Cluster;
 use parking_lot::Mutex;
 use proto::v1::catalog_client::CatalogClient;
 use proto::v1::{PeerNode, ResolveGrantRequest, ResolveGrantResponse};
 use tokio::sync::watch;
 use tonic::transport::Channel;
-
-use crate::identity::Identity;
-use crate::tls;
 
 /// After this a new connection takes the new requests, with the node's current certificate.
 const MAX_AGE: Duration = Duration::from_secs(60);
@@ -52,7 +50,7 @@ impl Channels {
                 let node = node.clone();
                 async move {
                     match node {
-                        Some(node) => super::remote::connect(&identity, &node.node_id, &node.address)
+                        Some(node) => peer::connect(&identity, &node.node_id, &node.address)
                             .await
                             .map_err(io::Error::other),
                         None => identity.dial().await.map_err(io::Error::other),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_identity::directory;
 use agent_node::link::Link;
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1::node_link_server::NodeLink;
@@ -11,8 +12,6 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 use tokio_util::io::ReaderStream;
 use tonic::{Request, Response, Status};
-
-use super::directory;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER_BYTES: usize = 64 << 10;

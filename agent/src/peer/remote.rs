@@ -5,21 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_engine::image::{LayerRequest, LayerStream, Peer, PeerFault};
+use agent_identity::Identity;
+use agent_identity::peer::dial;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use proto::v1::peer_client::PeerClient;
 use proto::v1::{GetLayerRequest, PeerNode};
-use tokio::net::TcpStream;
 use tokio::sync::{Mutex, watch};
-use tokio_rustls::client::TlsStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-
-use crate::identity::Identity;
-use crate::{server, tls};
-
-/// The name in every node's certificate, whatever its address is.
-const NODE_NAME: &str = "node.roadstead";
 
 /// The largest piece of a layer with what is around it: many of them may wait for the disk.
 const MESSAGE_MAX: usize = 128 << 10;
@@ -52,47 +46,6 @@ impl Remote {
         let identity = Arc::clone(&self.identity.borrow());
         dial(&identity, &self.node.node_id, &self.node.address).await
     }
-}
-
-/// Connects to the node with this ID, and to no other.
-pub(crate) async fn dial(identity: &Identity, node_id: &str, address: &str) -> Result<Channel, String> {
-    tls::bulk_channel(connect(identity, node_id, address).await?)
-        .await
-        .map_err(|error| format!("HTTP/2: {error}"))
-}
-
-pub(super) async fn connect(
-    identity: &Identity,
-    node_id: &str,
-    address: &str,
-) -> Result<TlsStream<TcpStream>, String> {
-    let config = identity.client_config().map_err(|error| error.to_string())?;
-    let at = |address: String| {
-        let config = Arc::clone(&config);
-        async move {
-            let stream = tls::connect(&address, NODE_NAME, config).await?;
-            let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-            let member = leaf.and_then(|leaf| server::member(leaf, &identity.cluster_id));
-            if member != Some(("node".to_owned(), node_id.to_owned())) {
-                return Err(std::io::Error::other("a different node answers there"));
-            }
-            Ok(stream)
-        }
-        .boxed()
-    };
-    let mut attempts = vec![(Duration::ZERO, at(address.to_owned()))];
-    let ways = super::directory::get(node_id);
-    if let Some(ways) = ways {
-        attempts.extend(ways.public.map(|public| (dial::PUBLIC_DELAY, at(public.to_string()))));
-        attempts.push((
-            if ways.is_outbound_only { dial::PUBLIC_DELAY } else { dial::DETOUR_DELAY },
-            at(ways.overlay.to_string()),
-        ));
-    }
-    let is_behind_nat = ways.is_some_and(|ways| ways.is_outbound_only || ways.public.is_some());
-    dial::first(attempts, is_behind_nat)
-        .await
-        .map_err(|error| format!("cannot reach it at {address}: {error}"))
 }
 
 impl Peer for Remote {

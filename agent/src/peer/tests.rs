@@ -6,13 +6,13 @@ use agent_engine::content::{Digest, LocalContent};
 use agent_engine::image::{Images, LayerRequest, PeerFault, RegistryOptions};
 use agent_engine::records::Records;
 use agent_engine::snapshot::Snapshots;
+use agent_identity::server;
 use proto::v1;
+use test_ca::Authority;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
 use super::*;
-use crate::identity::testing::Authority;
-use crate::server;
 
 fn node(id: &str, address: &str) -> PeerNode {
     PeerNode { node_id: id.to_owned(), address: address.to_owned(), has_image: false }
@@ -27,7 +27,7 @@ fn service(id: &str, nodes: &[&str]) -> ServicePeers {
 
 fn joined(authority: &Authority, role: &str, id: &str) -> watch::Receiver<Arc<Identity>> {
     // What is held stays readable without its sender.
-    watch::channel(Arc::new(authority.identity(role, id, ""))).1
+    watch::channel(Arc::new(authority.identity(Identity::new, role, id, ""))).1
 }
 
 #[test]

@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
+use agent_identity::store;
 use agent_node::host::{capacity, disk_percent, kernel, os};
 use proto::v1::Register;
 
 use super::Node;
 use super::abilities::Abilities;
 use super::address::Addresses;
-use crate::identity::store;
 
 /// The newest generation of specifications that this agent runs as they are meant.
 const GENERATION: u32 = 15;

@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use agent_identity::Identity;
+use agent_identity::tls::{self, DialError};
 use agent_node::host;
 use agent_node::link::Link;
 use agent_task::assignment::{AssignmentSet, ChainError};
@@ -25,9 +27,7 @@ use super::abilities::Abilities;
 use super::address::Addresses;
 use super::{Session, health, register};
 use crate::fabric::Fabric;
-use crate::identity::Identity;
 use crate::router::Router;
-use crate::tls::{self, DialError};
 use crate::usage::load;
 use crate::volume::ClusterVolumes;
 

@@ -8,13 +8,13 @@ use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
 use proto::v1::{self, Assignments, SessionRequest, SessionResponse, TaskAssignment, TaskState, Welcome};
 use proto::{Reply, Responses, Streaming};
+use test_ca::{Authority, listen};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
 use super::*;
-use crate::identity::testing::{Authority, listen};
 use crate::task::supervisor;
 use crate::task::world::{Failure, World};
 
@@ -156,7 +156,7 @@ impl Bench {
         let stop = CancellationToken::new();
         let reports = Reports::default();
         let (link, link_seen) = watch::channel(Link::default());
-        let (_, identity) = watch::channel(Arc::new(authority.node("n1", &address)));
+        let (_, identity) = watch::channel(Arc::new(authority.node(Identity::new, "n1", &address)));
         let name = "host".into();
         let address = ":7444".into();
         let labels = BTreeMap::new();

@@ -4,6 +4,9 @@ use std::net::{IpAddr, TcpListener};
 use std::time::Duration;
 
 use agent_engine::network::host_address;
+use agent_identity::store::read_admin;
+use agent_identity::tls::DialError;
+use agent_identity::{Identity, JoinError, JoinToken, join};
 use agent_node::{error, rootless};
 use proto::v1::controllers_client::ControllersClient;
 use proto::v1::key_lock_client::KeyLockClient;
@@ -20,9 +23,6 @@ use super::addresses::{self, Addresses};
 use super::controller::Begin;
 use super::service::{connect, failed, in_time};
 use super::{Running, Shared};
-use crate::identity::store::read_admin;
-use crate::identity::{Identity, JoinError, JoinToken, join};
-use crate::tls::DialError;
 
 /// For the first session, and for a new controller to get its vote.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,12 +5,12 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use agent_identity::JoinToken;
+use agent_identity::store::{StoreError, write};
 use tracing::warn;
 
 use super::addresses::Addresses;
 use crate::config::Config;
-use crate::identity::JoinToken;
-use crate::identity::store::{StoreError, write};
 
 const ADDRESSES: &str = "addresses.json";
 const UNFINISHED: &str = "unfinished";

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use agent_identity::{Identity, store};
 use proto::v1::node_entry_client::NodeEntryClient;
 use proto::v1::{CreateControllerTokenRequest, Managers};
 use serde_json::json;
@@ -14,7 +15,6 @@ use super::Shared;
 use super::addresses::Addresses;
 use super::controller::Begin;
 use super::service::{connect, failed, in_time};
-use crate::identity::{Identity, store};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a controller that was removed may go on. Raft may need its vote to remove it, and it then exits by itself.

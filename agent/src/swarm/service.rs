@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_docker::{Controllers, Member};
+use agent_identity::{Identity, tls};
 use agent_node::link::Link;
 use futures::future::BoxFuture;
 use proto::v1::local_cluster_server::LocalCluster;
@@ -14,8 +15,6 @@ use tonic::{Request, Response, Status};
 
 use super::controller::Error;
 use super::{Shared, Swarm};
-use crate::identity::Identity;
-use crate::tls;
 
 /// For one call to a controller, including an election.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use agent_engine::{boot_ms, problems};
+use agent_identity::tls;
 use proto::v1::volume_report::Kind;
 use proto::v1::volume_reports_client::VolumeReportsClient;
 use proto::v1::{
@@ -43,7 +44,7 @@ impl ClusterVolumes {
             None => {
                 let stream =
                     self.identity()?.dial().await.map_err(|error| Fault::interrupted(error.to_string()))?;
-                crate::tls::channel(stream).await.map_err(|error| Fault::interrupted(error.to_string()))?
+                tls::channel(stream).await.map_err(|error| Fault::interrupted(error.to_string()))?
             }
         };
         let answer = tokio::time::timeout(timeout, call(VolumeReportsClient::new(channel.clone()))).await;

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use agent_engine::storage::rsync::{Mirror, Source};
 use agent_engine::storage::{Error, large_file, tool};
 use agent_engine::volume::{Mark, Stored, VolumeConfig};
+use agent_identity::peer;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use proto::Streaming;
@@ -242,8 +243,7 @@ impl Remote {
 
 impl ClusterVolumes {
     pub(super) async fn dial(&self, node_id: &str, address: &str) -> Result<Client, Fault> {
-        let channel =
-            crate::peer::dial(&*self.identity()?, node_id, address).await.map_err(Fault::interrupted)?;
+        let channel = peer::dial(&*self.identity()?, node_id, address).await.map_err(Fault::interrupted)?;
         Ok(TransferClient::new(channel))
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use agent_engine::storage::rsync;
 use agent_engine::volume::{Role, Stored};
+use agent_identity::server;
 use futures::{Stream, StreamExt as _};
 use proto::v1::transfer_server::Transfer;
 use proto::v1::{self, OpenedVolume, TransferData, VolumeClaim, WantedVolume};
@@ -93,7 +94,7 @@ impl ClusterVolumes {
         let chain =
             request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>().and_then(TlsConnectInfo::peer_certs);
         let cluster = self.identity()?.cluster_id.clone();
-        let member = chain.as_deref().and_then(|chain| crate::server::member(chain.first()?, &cluster));
+        let member = chain.as_deref().and_then(|chain| server::member(chain.first()?, &cluster));
         member.map(|(_, id)| id).ok_or_else(|| Status::unauthenticated("only nodes may call this"))
     }
 

@@ -5,10 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use agent_engine::network::overlay::{Encryption, Node, Underlay, node_address};
 use agent_engine::network::tunnel::PublicKey;
+use agent_identity::directory::Ways;
 use proto::v1::{self, FabricNode};
 
 use super::{Known, addresses, number};
-use crate::peer::directory::Ways;
 
 /// How well a node is reached from this one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,10 +2,12 @@
 //! token that it was given for it. What the cluster still takes is never given up, and nothing before there is something better.
 
 use std::fmt;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
 
 use super::join::join;
 use super::{Identity, JoinError, JoinToken};
-use crate::duties::Duties;
 
 /// Why an identity is of no use any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,20 +30,26 @@ impl fmt::Display for Loss {
     }
 }
 
-/// With what a node joins again.
+/// The work that a node does for its cluster.
+pub trait EndDuties: fmt::Debug + Send + Sync {
+    /// Stops all of it, because the cluster has removed this node.
+    fn end(&self) -> BoxFuture<'_, ()>;
+}
+
+/// The settings for joining again.
 #[derive(Debug, Clone)]
-pub struct Again {
+pub struct Rejoin {
     /// `--token`, if there is one.
     pub token: Option<JoinToken>,
     /// The name wished for.
     pub name: String,
-    /// What ends when the node was removed.
-    pub duties: Option<Duties>,
+    /// Ended first, if the node was removed.
+    pub duties: Option<Arc<dyn EndDuties>>,
 }
 
 /// Why it does not come back.
 #[derive(Debug, thiserror::Error)]
-pub enum AgainError {
+pub enum RejoinError {
     /// There is no token that it may use.
     #[error(
         "{0}: to join again, it needs --join and a new token from `ctl cluster token` (--token, or \
@@ -53,25 +61,25 @@ pub enum AgainError {
     Join(Loss, #[source] JoinError),
 }
 
-impl Again {
+impl Rejoin {
     /// A new identity, from the first controller that answers. What a node did for the cluster that removed it ends before.
     ///
     /// # Errors
     /// Without a token, or with what the last controller said.
-    pub async fn join(&self, old: &Identity, loss: Loss) -> Result<Identity, AgainError> {
+    pub async fn join(&self, old: &Identity, loss: Loss) -> Result<Identity, RejoinError> {
         if let (Loss::Removed, Some(duties)) = (loss, &self.duties) {
             duties.end().await;
         }
         let token = self.token.as_ref().filter(|token| may_use(token, old, loss));
-        let token = token.ok_or(AgainError::NoToken(loss))?;
+        let token = token.ok_or(RejoinError::NoToken(loss))?;
         let mut joined = join(&old.controller, token, &self.name).await;
         for other in old.controllers().skip(1) {
-            if !joined.as_ref().is_err_and(JoinError::is_passing) {
+            if !joined.as_ref().is_err_and(JoinError::is_transient) {
                 break;
             }
             joined = join(other, token, &self.name).await;
         }
-        joined.map_err(|error| AgainError::Join(loss, error))
+        joined.map_err(|error| RejoinError::Join(loss, error))
     }
 }
 

@@ -6,10 +6,10 @@ use proto::v1::identity_client::IdentityClient;
 use proto::v1::identity_server::Identity as IdentityService;
 use proto::v1::{self, IssueRequest, IssueResponse, RenewRequest, RenewResponse};
 use rustls::pki_types::ServerName;
+use test_ca::{Authority, CLUSTER};
 use tonic::{Code, Request, Response, Status};
 
 use super::*;
-use crate::identity::testing::{Authority, CLUSTER};
 use crate::tls;
 
 struct Open;
@@ -29,7 +29,7 @@ impl IdentityService for Open {
 async fn serve(authority: &Authority, stop: &CancellationToken) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let (_, identity) = watch::channel(Arc::new(authority.node("n1", "")));
+    let (_, identity) = watch::channel(Arc::new(authority.node(Identity::new, "n1", "")));
     tokio::spawn(serve_tls(
         listener,
         Routes::from(v1::identity_server::service(Open)),

@@ -3,13 +3,16 @@
 //! keeps it, [`renew`] replaces it when half of its life is over, and [`again`]
 //! when the cluster takes it no more. Everybody who needs it holds a `watch`
 //! receiver and takes what is current when connecting.
+#![forbid(unsafe_code)]
 
-pub mod again;
+pub mod directory;
 pub mod join;
+pub mod peer;
+pub mod rejoin;
 pub mod renew;
+pub mod server;
 pub mod store;
-#[cfg(test)]
-pub(crate) mod testing;
+pub mod tls;
 pub mod token;
 
 use std::fmt;
@@ -25,7 +28,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::tls::{self, DialError};
+use crate::tls::DialError;
 
 pub use join::JoinError;
 pub use token::JoinToken;

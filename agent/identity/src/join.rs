@@ -31,7 +31,7 @@ pub enum JoinError {
 
 impl JoinError {
     /// Whether trying again later can help.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::Dial(DialError::Unreachable { .. } | DialError::Clock { .. }) | Self::Unavailable(_)

@@ -9,20 +9,20 @@ use parking_lot::RwLock;
 static NODES: RwLock<BTreeMap<String, Ways>> = RwLock::new(BTreeMap::new());
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Ways {
+pub struct Ways {
     /// In front of its NAT.
-    pub(crate) public: Option<SocketAddr>,
+    pub public: Option<SocketAddr>,
     /// On whichever path its tasks are reached.
-    pub(crate) overlay: SocketAddr,
+    pub overlay: SocketAddr,
     /// Controllers cannot connect to it directly.
-    pub(crate) is_outbound_only: bool,
+    pub is_outbound_only: bool,
 }
 
 /// Replaces all of them, by node ID.
-pub(crate) fn set(nodes: BTreeMap<String, Ways>) {
+pub fn set(nodes: BTreeMap<String, Ways>) {
     *NODES.write() = nodes;
 }
 
-pub(crate) fn get(node_id: &str) -> Option<Ways> {
+pub fn get(node_id: &str) -> Option<Ways> {
     NODES.read().get(node_id).copied()
 }

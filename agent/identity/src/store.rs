@@ -137,7 +137,7 @@ impl Store {
 }
 
 /// The administrator's certificate in a controller's bundle, for calls to the controller at this address.
-pub(crate) fn read_admin(bundle: &Path, controller: String) -> Result<Identity, StoreError> {
+pub fn read_admin(bundle: &Path, controller: String) -> Result<Identity, StoreError> {
     let mut pem = Vec::new();
     for name in ["key.pem", "cert.pem", "root.pem"] {
         pem.extend(read(&bundle.join(name))?.unwrap_or_default());
@@ -209,7 +209,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::identity::testing::Authority;
+    use test_ca::Authority;
 
     #[test]
     fn an_identity_is_read_back_as_it_was_kept_and_only_by_root() {
@@ -218,7 +218,8 @@ mod tests {
         assert!(store.load().unwrap().is_none());
         let controllers = vec!["c:1".to_owned(), "d:1".to_owned()];
         let joined_with = "a token".to_owned();
-        let identity = Identity { controllers, joined_with, ..Authority::new().node("n1", "c:1") };
+        let identity =
+            Identity { controllers, joined_with, ..Authority::new().node(Identity::new, "n1", "c:1") };
         store.save(&identity).unwrap();
         assert_eq!(store.load().unwrap(), Some(identity));
         for (path, mode) in [(store.pem(), 0o600), (store.cluster(), 0o600), (store.directory.clone(), 0o700)]
@@ -232,8 +233,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = Store::new(directory.path());
         let authority = Authority::new();
-        store.save(&authority.node("n1", "c:1")).unwrap();
-        let other = block("PRIVATE KEY", &authority.node("n2", "c:1").key);
+        store.save(&authority.node(Identity::new, "n1", "c:1")).unwrap();
+        let other = block("PRIVATE KEY", &authority.node(Identity::new, "n2", "c:1").key);
         let kept = fs::read_to_string(store.pem()).unwrap();
         let (_, chain) = kept.split_once("-----END PRIVATE KEY-----\n").unwrap();
         fs::write(store.pem(), format!("{other}{chain}")).unwrap();

@@ -1,5 +1,8 @@
 //! A certificate authority for tests, as a controller would have one.
+#![forbid(unsafe_code)]
 
+use std::fmt::Debug;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use rcgen::{
@@ -11,18 +14,23 @@ use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use sha2::{Digest, Sha256};
 
-use super::{Identity, JoinToken};
+/// The agent's `Identity::new`. Tests pass it in, because the crate that has it uses this one.
+pub type NewIdentity<I, E> =
+    fn(String, String, String, Vec<CertificateDer<'static>>, Vec<u8>) -> Result<I, E>;
 
 /// The name of every test cluster.
-pub(crate) const CLUSTER: &str = "c1";
+pub const CLUSTER: &str = "c1";
 
 /// A root and its key.
-pub(crate) struct Authority {
+#[derive(Debug)]
+pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl Authority {
-    pub(crate) fn new() -> Self {
+    /// Creates a root certificate.
+    #[expect(clippy::new_without_default, reason = "each has its own random key")]
+    pub fn new() -> Self {
         let mut parameters = CertificateParams::new(Vec::<String>::new()).unwrap();
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -30,12 +38,12 @@ impl Authority {
         Self { issuer: CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap() }
     }
 
-    pub(crate) fn root(&self) -> CertificateDer<'static> {
+    pub fn root(&self) -> CertificateDer<'static> {
         self.issuer.der().clone()
     }
 
     /// A token of this cluster.
-    pub(crate) fn token(&self, secret: &str) -> JoinToken {
+    pub fn token<T: FromStr<Err: Debug>>(&self, secret: &str) -> T {
         let hash = hex::encode(Sha256::digest(self.root().as_ref()));
         format!("RDST1-{hash}-{secret}").parse().unwrap()
     }
@@ -48,7 +56,7 @@ impl Authority {
     }
 
     /// The chain for a request, as `Identity.Issue` answers it.
-    pub(crate) fn answer(&self, csr: &[u8], role: &str, id: &str) -> Vec<Vec<u8>> {
+    pub fn answer(&self, csr: &[u8], role: &str, id: &str) -> Vec<Vec<u8>> {
         let mut request =
             CertificateSigningRequestParams::from_der(&CertificateSigningRequestDer::from(csr)).unwrap();
         request.params = Self::parameters(role, id);
@@ -57,17 +65,12 @@ impl Authority {
     }
 
     /// A chain and key of `role`.
-    pub(crate) fn issue(&self, role: &str, id: &str) -> (Vec<CertificateDer<'static>>, Vec<u8>) {
+    pub fn issue(&self, role: &str, id: &str) -> (Vec<CertificateDer<'static>>, Vec<u8>) {
         self.sign(&Self::parameters(role, id))
     }
 
     /// As [`Self::issue`], valid in that year only.
-    pub(crate) fn issue_for_year(
-        &self,
-        role: &str,
-        id: &str,
-        year: i32,
-    ) -> (Vec<CertificateDer<'static>>, Vec<u8>) {
+    pub fn issue_for_year(&self, role: &str, id: &str, year: i32) -> (Vec<CertificateDer<'static>>, Vec<u8>) {
         let mut parameters = Self::parameters(role, id);
         parameters.not_before = rcgen::date_time_ymd(year, 1, 1);
         parameters.not_after = rcgen::date_time_ymd(year, 12, 31);
@@ -81,28 +84,28 @@ impl Authority {
     }
 
     /// An identity of `role`, whose controller is at `address`.
-    pub(crate) fn identity(&self, role: &str, id: &str, address: &str) -> Identity {
+    pub fn identity<I, E: Debug>(&self, new: NewIdentity<I, E>, role: &str, id: &str, address: &str) -> I {
         let (chain, key) = self.issue(role, id);
-        Identity::new(id.to_owned(), CLUSTER.to_owned(), address.to_owned(), chain, key).unwrap()
+        new(id.to_owned(), CLUSTER.to_owned(), address.to_owned(), chain, key).unwrap()
     }
 
     /// The identity of a node that was away since 2020.
-    pub(crate) fn node_of_2020(&self, id: &str, address: &str) -> Identity {
+    pub fn node_of_2020<I, E: Debug>(&self, new: NewIdentity<I, E>, id: &str, address: &str) -> I {
         let (chain, key) = self.issue_for_year("node", id, 2020);
-        Identity::new(id.to_owned(), CLUSTER.to_owned(), address.to_owned(), chain, key).unwrap()
+        new(id.to_owned(), CLUSTER.to_owned(), address.to_owned(), chain, key).unwrap()
     }
 
     /// A node's identity.
-    pub(crate) fn node(&self, id: &str, address: &str) -> Identity {
-        self.identity("node", id, address)
+    pub fn node<I, E: Debug>(&self, new: NewIdentity<I, E>, id: &str, address: &str) -> I {
+        self.identity(new, "node", id, address)
     }
 
     /// What a controller of this cluster serves with: clients may come without certificate.
-    pub(crate) fn controller(&self) -> Arc<ServerConfig> {
+    pub fn controller(&self) -> Arc<ServerConfig> {
         let (chain, key) = self.issue("controller", "1");
         let mut roots = RootCertStore::empty();
         roots.add(self.root()).unwrap();
-        let provider = crate::tls::provider();
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
             .allow_unauthenticated()
             .build()
@@ -119,7 +122,7 @@ impl Authority {
 }
 
 /// Accepts TLS connections on loopback; answers the address and the connections.
-pub(crate) async fn listen(
+pub async fn listen(
     config: Arc<ServerConfig>,
 ) -> (
     String,

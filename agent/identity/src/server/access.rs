@@ -80,11 +80,11 @@ pub(super) fn admit<T>(request: &http::Request<T>, cluster: &str) -> Result<(), 
 /// Whether only nodes may make a call. The registry's requests are plain HTTP, so no `.proto` file declares them.
 fn is_between_nodes(path: &str) -> bool {
     let is_declared = |rpc: &Rpc| rpc.is_offered_by(Daemon::Agent) && rpc.admits(Callers::Nodes);
-    Rpc::find(path).is_some_and(is_declared) || path.starts_with(agent_registry::NODE_PREFIX)
+    Rpc::find(path).is_some_and(is_declared) || path.starts_with(proto::REGISTRY_NODE_PREFIX)
 }
 
 /// Role and id in the certificate's URI `spiffe://<cluster>/<role>/<id>`.
-pub(crate) fn member(certificate: &[u8], cluster: &str) -> Option<(String, String)> {
+pub fn member(certificate: &[u8], cluster: &str) -> Option<(String, String)> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
     names.value.general_names.iter().find_map(|name| {

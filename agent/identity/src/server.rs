@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use proto::v1;
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -23,11 +22,10 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tracing::{debug, warn};
 
-use crate::api::Api;
-use crate::identity::Identity;
+use crate::Identity;
 use access::AccessLayer;
 
-pub(crate) use access::member;
+pub use access::member;
 
 /// Handshakes under way; a flood of half-open connections waits beyond it.
 const HANDSHAKES: usize = 64;
@@ -90,29 +88,6 @@ fn remove_dead(path: &Path) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::AddrInUse, "another program is listening on it"));
     }
     fs::remove_file(path)
-}
-
-/// All services of a node.
-pub fn services(api: &Api) -> Routes {
-    proto::routes(
-        proto::reflection::add_to(api.builder.routes(), v1::Daemon::Agent),
-        [
-            v1::node_control_server::service(api.clone()),
-            v1::events_server::service(api.clone()),
-            v1::task_logs_server::service(api.clone()),
-            v1::exec_server::service(api.clone()),
-            v1::container_files_server::service(api.clone()),
-            v1::container_ports_server::service(api.clone()),
-            v1::registries_server::service(api.clone()),
-            v1::volumes_server::service(api.clone()),
-            v1::volume_data_server::service(api.volumes.clone()),
-            v1::node_backups_server::service(api.volumes.clone()).max_decoding_message_size(64 << 20),
-            v1::networks_server::service(api.clone()),
-            v1::images_server::service(api.clone()),
-            v1::image_trust_server::service(api.clone()),
-            v1::builds_server::service(api.clone()),
-        ],
-    )
 }
 
 /// Serves whoever may open the socket, until `stop`.

@@ -15,9 +15,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 use tracing::{info, warn};
 
-use super::again::{Again, AgainError, Loss};
 use super::store::{Store, StoreError};
 use super::{Identity, IdentityError, Validity, key_and_request};
+use crate::rejoin::{Loss, Rejoin, RejoinError};
 use crate::tls::{self, DialError};
 
 /// Pause after a renewal that failed.
@@ -39,7 +39,7 @@ enum RenewError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
-    Again(#[from] AgainError),
+    Rejoin(#[from] RejoinError),
 }
 
 impl RenewError {
@@ -68,7 +68,7 @@ pub fn due_in(validity: Validity, now: i64) -> u64 {
 pub async fn run(
     identity: watch::Sender<Arc<Identity>>,
     store: Store,
-    again: Again,
+    again: Rejoin,
     told: Arc<Notify>,
     stop: CancellationToken,
 ) {
@@ -102,7 +102,7 @@ pub async fn run(
 async fn turn(
     identity: &watch::Sender<Arc<Identity>>,
     store: &Store,
-    again: &Again,
+    again: &Rejoin,
     now: bool,
 ) -> Result<Duration, RenewError> {
     let current = Arc::clone(&identity.borrow());
@@ -179,8 +179,8 @@ mod tests {
     use tonic::{Request, Response, Status};
 
     use super::*;
-    use crate::identity::JoinToken;
-    use crate::identity::testing::{Authority, CLUSTER, listen};
+    use crate::JoinToken;
+    use test_ca::{Authority, CLUSTER, listen};
 
     /// Renews with the certificates of `issuing`, for callers that have one; knows no node but n1, and lets n2 join.
     struct Controller {
@@ -240,7 +240,7 @@ mod tests {
         let store = Store::new(directory.path());
         store.save(old).unwrap();
         let (identity, current) = watch::channel(Arc::new(old.clone()));
-        let again = Again { token, name: "host".into(), duties: None };
+        let again = Rejoin { token, name: "host".into(), duties: None };
         let done = turn(&identity, &store, &again, true).await;
         let kept = store.load().unwrap().unwrap();
         assert_eq!(kept, **current.borrow(), "what is kept is what is used");
@@ -256,7 +256,7 @@ mod tests {
         let removed = Identity { joined_with: old.fingerprint(), ..cluster.node("gone", &address) };
         for useless in [None, Some(old)] {
             let error = after_a_turn(&removed, useless).await.unwrap_err();
-            assert!(matches!(error, RenewError::Again(AgainError::NoToken(Loss::Removed))), "{error}");
+            assert!(matches!(error, RenewError::Rejoin(RejoinError::NoToken(Loss::Removed))), "{error}");
         }
         assert_eq!(after_a_turn(&removed, Some(new.clone())).await.unwrap(), "n2");
         let good = cluster.node("n1", &address);
@@ -270,7 +270,7 @@ mod tests {
         let old = before.node("n1", &serve(&cluster, &cluster).await);
         assert_eq!(after_a_turn(&old, Some(cluster.token("new"))).await.unwrap(), "n2");
         let error = after_a_turn(&old, Some(before.token("own"))).await.unwrap_err();
-        assert!(matches!(error, RenewError::Again(AgainError::Join(..))), "{error}");
+        assert!(matches!(error, RenewError::Rejoin(RejoinError::Join(..))), "{error}");
     }
 
     #[tokio::test]

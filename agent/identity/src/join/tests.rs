@@ -7,11 +7,11 @@ use proto::Reply;
 use proto::v1::identity_server::Identity as IdentityService;
 use proto::v1::{self, IssueResponse, RenewRequest, RenewResponse};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use test_ca::{Authority, CLUSTER, listen};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
 use super::*;
-use crate::identity::testing::{Authority, CLUSTER, listen};
 
 /// Answers requests, and remembers the secrets it was told.
 struct Controller {
@@ -71,7 +71,7 @@ async fn another_cluster_never_hears_the_secret() {
     let theirs = Arc::new(Authority::new());
     let (address, secrets) = serve(&theirs, &theirs).await;
     let error = join(&address, &ours.token("right"), "host").await.unwrap_err();
-    assert!(!error.is_passing(), "{error}");
+    assert!(!error.is_transient(), "{error}");
     assert!(error.to_string().contains("not the cluster that issued the token"), "{error}");
     assert!(secrets.lock().is_empty());
 }
@@ -100,7 +100,7 @@ async fn a_wrong_clock_is_named_and_passes() {
     for year in [2020, 2300] {
         let (chain, key) = cluster.issue_for_year("controller", "1", year);
         let error = refusal_of(chain, key, &cluster).await;
-        assert!(error.is_passing() && error.to_string().contains("clock"), "{error}");
+        assert!(error.is_transient() && error.to_string().contains("clock"), "{error}");
     }
 }
 
@@ -126,11 +126,11 @@ async fn a_refused_token_is_final_and_an_absent_controller_is_not() {
     let cluster = Arc::new(Authority::new());
     let (address, _) = serve(&cluster, &cluster).await;
     let error = join(&address, &cluster.token("wrong"), "host").await.unwrap_err();
-    assert!(matches!(error, JoinError::Refused(_)) && !error.is_passing(), "{error}");
+    assert!(matches!(error, JoinError::Refused(_)) && !error.is_transient(), "{error}");
     assert!(error.to_string().contains("expired"), "{error}");
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let error = join(&closed, &cluster.token("right"), "host").await.unwrap_err();
-    assert!(error.is_passing(), "{error}");
+    assert!(error.is_transient(), "{error}");
 }
 
 #[tokio::test]
