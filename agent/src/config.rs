@@ -202,6 +202,16 @@ pub struct Config {
 }
 
 impl Config {
+    /// The flags that the overlay network needs.
+    pub fn overlay(&self) -> agent_overlay::Options {
+        agent_overlay::Options {
+            data_dir: self.data_dir.clone(),
+            run_dir: self.run_dir.clone(),
+            data_port: self.data_port,
+            listen: self.listen,
+        }
+    }
+
     /// Where the Node API is answered on this host.
     pub fn agent_socket(&self) -> PathBuf {
         self.run_dir.join("agent.sock")

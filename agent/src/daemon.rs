@@ -21,6 +21,8 @@ use agent_node::error::describe;
 use agent_node::link::Link;
 use agent_node::shutdown::Shutdown;
 use agent_node::{host, systemd};
+use agent_overlay::fabric::Fabric;
+use agent_overlay::publish::Publisher;
 use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::broadcast::error::RecvError;
@@ -33,11 +35,9 @@ use crate::api::{self, Api};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::docker::{self, DockerSockets};
-use crate::fabric::Fabric;
 use crate::hello::{self, HelloError};
 use crate::peer::copies;
 use crate::preflight::{self, Obstacle};
-use crate::publish::Publisher;
 use crate::report::Reports;
 use crate::session::Node;
 use crate::swarm::controller::Controller;
@@ -228,7 +228,7 @@ async fn serve(
     let publisher = Publisher::new(engine.clone());
     let neighbours = fetcher.neighbours().clone();
     let volumes = ClusterVolumes::new(engine.clone(), fetcher.clone());
-    let fabric = Fabric::open(engine.clone(), publisher.clone(), config).await;
+    let fabric = Fabric::open(engine.clone(), publisher.clone(), &config.overlay()).await;
     let world = Containers::new(
         engine.clone(),
         fetcher.clone(),

@@ -1,10 +1,10 @@
 //! What this node does for the cluster: tasks, its networks and the ports that lead to them.
 
 use agent_identity::rejoin::EndDuties;
+use agent_overlay::fabric::Fabric;
 use agent_task::assignment::Change;
 use futures::future::BoxFuture;
 
-use crate::fabric::Fabric;
 use crate::floating::Floating;
 use crate::router::Router;
 use crate::task::supervisor::Handle;

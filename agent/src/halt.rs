@@ -5,6 +5,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use agent_engine::Engine;
+use agent_overlay::fabric::Fabric;
+use agent_overlay::publish::Publisher;
 use hyper_util::rt::TokioIo;
 use proto::v1::ShutdownRequest;
 use proto::v1::node_control_client::NodeControlClient;
@@ -13,9 +15,7 @@ use tonic::transport::Endpoint;
 
 use crate::config::Config;
 use crate::daemon::{Failure, engine_config};
-use crate::fabric::Fabric;
 use crate::preflight::{self, Obstacle};
-use crate::publish::Publisher;
 
 /// Between two looks whether the agent has ended.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -44,7 +44,7 @@ pub async fn run(config: &Config) -> Result<(), Failure> {
     if UnixStream::connect(of_engine.keeper_socket()).await.is_ok() {
         let engine = Engine::open(of_engine).await?;
         // The engine removes the interfaces of the cluster's networks only once it knows that they are its own.
-        Fabric::open(engine.clone(), Publisher::new(engine.clone()), config).await;
+        Fabric::open(engine.clone(), Publisher::new(engine.clone()), &config.overlay()).await;
         engine.shutdown(true).await?;
     }
     Ok(())

@@ -7,7 +7,6 @@
 
 mod channels;
 pub mod copies;
-pub(crate) mod link;
 pub(crate) mod pace;
 mod remote;
 pub mod share;

@@ -19,6 +19,8 @@ use agent_node::error::describe;
 use agent_node::link::Link;
 use agent_node::rootless;
 use agent_node::shutdown::Shutdown;
+use agent_overlay::fabric::Fabric;
+use agent_overlay::publish::{Publisher, SharedPorts};
 use agent_router::Client;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::net::unix::pipe;
@@ -27,8 +29,6 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::config::Config;
-use crate::fabric::Fabric;
-use crate::publish::{Publisher, SharedPorts};
 
 pub use self::config::Options;
 

@@ -21,6 +21,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Once};
 
 use agent_identity::Identity;
+use agent_overlay::attach::Membership;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -31,7 +32,6 @@ use self::addresses::Addresses;
 use self::controller::Controller;
 use crate::cluster::Cluster;
 use crate::daemon::Failure;
-use crate::membership::Membership;
 
 pub use self::files::Files;
 

@@ -24,6 +24,3 @@ pub mod world;
 pub(crate) mod writers;
 
 use agent_task::machine;
-
-/// Digits of a task's id that make its host name.
-pub(crate) const HOSTNAME_DIGITS: usize = 12;

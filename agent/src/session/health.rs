@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use agent_engine::problems;
+use agent_overlay::fabric::Fabric;
 use proto::v1::session_request::Message as Up;
 use proto::v1::{NodeHealth, NodeProblem, SessionRequest};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
-
-use crate::fabric::Fabric;
 
 /// Other round trips are no news, and wait for this.
 const REFRESH: Duration = Duration::from_secs(60);

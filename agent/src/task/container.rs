@@ -16,6 +16,8 @@ use agent_engine::{Container, ContainerState, Engine, EngineError, PortMapping};
 use agent_node::error::{describe, of_service_image};
 use agent_node::link::Link;
 use agent_node::{convert, host, telemetry};
+use agent_overlay::fabric::{Fabric, HOSTNAME_DIGITS};
+use agent_overlay::publish::Publisher;
 use agent_task::overlap::Writer;
 use agent_task::ports::Probe;
 use proto::v1::{NetworkAddress, TaskAssignment, TaskState};
@@ -27,10 +29,8 @@ use super::fetch::Fetcher;
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::{Failure, World};
-use super::{HOSTNAME_DIGITS, archive, file, generic, hook, probe, stack, writers};
-use crate::fabric::Fabric;
+use super::{archive, file, generic, hook, probe, stack, writers};
 use crate::peer::Neighbours;
-use crate::publish::Publisher;
 use crate::volume::ClusterVolumes;
 
 /// Until a task that is not wanted any more is told to end: the controller tells all nodes within 100 ms that it takes no

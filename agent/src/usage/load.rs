@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use agent_engine::container::usage::Meter;
 use agent_engine::network::Inbound;
+use agent_overlay::fabric::Fabric;
 use agent_router::Load;
 use futures::{FutureExt as _, StreamExt as _};
 use proto::v1::load_client::LoadClient;
@@ -16,7 +17,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::{MIN_INTERVAL, ROUTER_TIMEOUT, Sampler, gauge};
-use crate::fabric::Fabric;
 use crate::router::Router;
 
 /// Before the controller or the router is called again.

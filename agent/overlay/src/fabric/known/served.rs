@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use proto::v1::{FabricName, FabricService, FabricTask};
 
 use super::{Balance, Distance, Names, addresses, nearest};
-use crate::task::HOSTNAME_DIGITS;
+use crate::fabric::HOSTNAME_DIGITS;
 
 #[derive(Default)]
 pub(super) struct Served {

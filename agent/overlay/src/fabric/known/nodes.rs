@@ -12,7 +12,7 @@ use super::{Known, addresses, number};
 
 /// How well a node is reached from this one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::fabric) enum Distance {
+pub(crate) enum Distance {
     #[default]
     Near,
     OtherZone,
@@ -20,10 +20,10 @@ pub(in crate::fabric) enum Distance {
 }
 
 /// Of the nodes that are not near, by ID.
-pub(in crate::fabric) type Distances = BTreeMap<String, Distance>;
+pub(crate) type Distances = BTreeMap<String, Distance>;
 
 /// Those with the least distance. Even unreachable ones are better than none: the probes may be wrong.
-pub(in crate::fabric) fn nearest<T>(all: impl IntoIterator<Item = (Distance, T)>) -> Vec<T> {
+pub(crate) fn nearest<T>(all: impl IntoIterator<Item = (Distance, T)>) -> Vec<T> {
     let all: Vec<(Distance, T)> = all.into_iter().collect();
     let least = all.iter().map(|(distance, _)| *distance).min();
     all.into_iter().filter(|(distance, _)| Some(*distance) == least).map(|(_, one)| one).collect()
@@ -47,12 +47,12 @@ impl Known {
         }
     }
 
-    pub(in crate::fabric) fn node_ids(&self) -> BTreeMap<u16, String> {
+    pub(crate) fn node_ids(&self) -> BTreeMap<u16, String> {
         self.nodes.values().map(|node| (number(node), node.node_id.clone())).collect()
     }
 
     /// To the agents of other nodes, by ID.
-    pub(in crate::fabric) fn ways(&self) -> BTreeMap<String, Ways> {
+    pub(crate) fn ways(&self) -> BTreeMap<String, Ways> {
         let ways = |node: &FabricNode| {
             let Node { public_address, api_port, is_outbound_only, .. } = reachable(node)?;
             let at = |address: IpAddr| SocketAddr::new(address, api_port);
@@ -69,7 +69,7 @@ impl Known {
     }
 
     /// Ranks the nodes as seen from `own`, which has no working path to the nodes `unreachable`. Returns whether that is news.
-    pub(in crate::fabric) fn measure_distances(&mut self, own: &str, unreachable: &BTreeSet<u16>) -> bool {
+    pub(crate) fn measure_distances(&mut self, own: &str, unreachable: &BTreeSet<u16>) -> bool {
         let zone = self.nodes.get(own).map(|own| &own.zone).filter(|zone| !zone.is_empty());
         let distance = |node: &FabricNode| match unreachable.contains(&number(node)) {
             true => Some(Distance::Unreachable),
@@ -85,7 +85,7 @@ impl Known {
     }
 
     /// Leaves each backend of the router its nearest tasks.
-    pub(in crate::fabric) fn keep_nearest(&self, routing: &mut v1::Routing) {
+    pub(crate) fn keep_nearest(&self, routing: &mut v1::Routing) {
         if self.distances.is_empty() {
             return;
         }

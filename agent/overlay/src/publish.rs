@@ -55,7 +55,7 @@ pub struct Publisher {
 }
 
 /// The ports of the router, each with the tasks of the service that publishes it too.
-pub(crate) type SharedPorts = BTreeMap<u16, BTreeSet<SocketAddr>>;
+pub type SharedPorts = BTreeMap<u16, BTreeSet<SocketAddr>>;
 
 /// Requests that came while one was served are served together by the next.
 #[derive(Debug, Default)]
@@ -85,7 +85,7 @@ impl Publisher {
     }
 
     /// Leaves exactly these ports to the router.
-    pub(crate) async fn share(&self, ports: BTreeSet<u16>) {
+    pub async fn share(&self, ports: BTreeSet<u16>) {
         if !self.shared.borrow().keys().eq(&ports) {
             self.shared.send_replace(ports.into_iter().map(|port| (port, BTreeSet::new())).collect());
             if let Err(error) = self.refresh().await {
@@ -94,7 +94,7 @@ impl Publisher {
         }
     }
 
-    pub(crate) fn shared(&self) -> watch::Receiver<SharedPorts> {
+    pub fn shared(&self) -> watch::Receiver<SharedPorts> {
         self.shared.subscribe()
     }
 

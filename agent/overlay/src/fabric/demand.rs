@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Fabric {
     /// Waits until a container of this host tries to connect to sleeping services, and returns their names.
-    pub(crate) async fn wake_ups(&self) -> Vec<String> {
+    pub async fn wake_ups(&self) -> Vec<String> {
         let mut changes = self.inner.asleep.subscribe();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -34,7 +34,7 @@ impl Fabric {
     }
 
     /// The recent connections to each of these tasks, without those of routers and agents. Empty if they cannot be listed.
-    pub(crate) async fn connections(&self, task_ids: &[&String]) -> BTreeMap<String, BTreeSet<Inbound>> {
+    pub async fn connections(&self, task_ids: &[&String]) -> BTreeMap<String, BTreeSet<Inbound>> {
         if task_ids.is_empty() {
             return BTreeMap::new();
         }

@@ -19,7 +19,7 @@ const MAX_CONTROLLERS: usize = 32;
 
 /// Serves the NodeLink service.
 #[derive(Debug)]
-pub(crate) struct LinkApi(pub(crate) watch::Sender<Link>);
+pub struct LinkApi(pub watch::Sender<Link>);
 
 #[tonic::async_trait]
 impl NodeLink for LinkApi {

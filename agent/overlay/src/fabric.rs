@@ -20,11 +20,14 @@ use agent_node::error::describe;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::config::Config;
+use crate::Options;
 use crate::publish::Publisher;
 use draining::Draining;
 use known::{Known, Touched};
 use saved::Record;
+
+/// Digits of a task's id that make its host name.
+pub const HOSTNAME_DIGITS: usize = 12;
 
 mod demand;
 mod draining;
@@ -91,11 +94,11 @@ struct State {
 
 impl Fabric {
     /// Goes on with what the last agent in this data directory knew.
-    pub async fn open(engine: Engine, publisher: Publisher, config: &Config) -> Self {
-        let file = config.data_dir.join(FILE);
-        let port = config.data_port;
+    pub async fn open(engine: Engine, publisher: Publisher, options: &Options) -> Self {
+        let file = options.data_dir.join(FILE);
+        let port = options.data_port;
         let names = engine.names().clone();
-        let key = config.data_dir.join("identity").join(KEY);
+        let key = options.data_dir.join("identity").join(KEY);
         let inner = Inner {
             engine,
             port,
@@ -108,12 +111,12 @@ impl Fabric {
             launcher: Launcher {
                 // Now: once the file has been replaced, the kernel names it differently.
                 program: std::env::current_exe().unwrap_or_default(),
-                socket: config.run_dir.join(TUNNEL_SOCKET),
+                socket: options.run_dir.join(TUNNEL_SOCKET),
             },
             node_ids: Default::default(),
             distances: watch::Sender::default(),
             controller: Default::default(),
-            api: config.listen.into(),
+            api: options.listen.into(),
         };
         let fabric = Self { inner: Arc::new(inner) };
         tokio::spawn(paths::avoid_broken(Arc::downgrade(&fabric.inner), fabric.connectivity()));
