@@ -10,6 +10,8 @@ use agent_identity::{Identity, join, renew, server};
 use agent_node::link::Link;
 use agent_overlay::fabric::Fabric;
 use agent_overlay::link::LinkApi;
+use agent_routes::floating::Floating;
+use agent_routes::router::{self, Router};
 use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
@@ -20,12 +22,10 @@ use crate::api::{self, Api};
 use crate::config::Config;
 use crate::daemon::Failure;
 use crate::duties::Duties;
-use crate::floating::Floating;
 use crate::peer::share::Share;
 use crate::peer::{Channels, Neighbours};
 use crate::registry::Registry;
 use crate::report::Reports;
-use crate::router::Router;
 use crate::session::backoff::Backoff;
 use crate::session::{Node, Session};
 use crate::task::supervisor::Handle;
@@ -112,13 +112,16 @@ impl Cluster {
             floating_stop.cancel();
         };
         let floating = Box::pin(floating.run(
-            self.config.clone(),
+            self.config.floating.clone(),
+            self.config.data_dir.clone(),
+            router::client(&self.config.run_dir),
             current.clone(),
             self.api.shutdown.clone(),
             floating_stop.clone(),
         ));
         let router = Box::pin(duties.router.clone().supervise(
-            self.config.clone(),
+            self.config.router.clone(),
+            self.config.run_dir.clone(),
             self.fabric.clone(),
             self.api.link.clone(),
             self.api.shutdown.clone(),

@@ -13,6 +13,7 @@ use agent_engine::ImageGc;
 use agent_engine::image::{RegistrySettings, SettingsError};
 use agent_engine::network::overlay::DATA_PORT;
 use agent_identity::JoinToken;
+use agent_routes::{floating, router};
 use clap::Parser;
 use proto::v1::GenericResource;
 
@@ -55,10 +56,10 @@ pub struct Config {
     pub data_port: u16,
     /// How routes are served.
     #[command(flatten)]
-    pub router: crate::router::Options,
+    pub router: router::Options,
     /// How floating addresses are held.
     #[command(flatten)]
-    pub floating: crate::floating::Options,
+    pub floating: floating::Options,
     /// How metrics are served.
     #[command(flatten)]
     pub prometheus: crate::prometheus::Options,

@@ -249,7 +249,7 @@ async fn serve(
     parts.spawn(done(follow_events(engine.clone(), tasks.clone(), stop.clone())));
     parts.spawn(done(copies::keep(engine.clone(), neighbours.clone(), link_seen.clone(), stop.clone())));
     parts.spawn(done(volumes.clone().run(stop.clone())));
-    let sampler = Sampler::new(engine.clone(), config);
+    let sampler = Sampler::new(engine.clone(), config.data_dir.clone(), &config.run_dir);
     let metrics_address = metrics.as_ref().and_then(|listener| listener.local_addr().ok());
     if let Some(listener) = metrics {
         let serving =

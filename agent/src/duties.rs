@@ -2,11 +2,11 @@
 
 use agent_identity::rejoin::EndDuties;
 use agent_overlay::fabric::Fabric;
+use agent_routes::floating::Floating;
+use agent_routes::router::Router;
 use agent_task::assignment::Change;
 use futures::future::BoxFuture;
 
-use crate::floating::Floating;
-use crate::router::Router;
 use crate::task::supervisor::Handle;
 use crate::volume::ClusterVolumes;
 

@@ -35,6 +35,7 @@ use agent::daemon::{self, Failure};
 use agent::preflight::Obstacle;
 use agent::{halt, rootless};
 use agent_node::{error, telemetry};
+use agent_routes::router;
 use anyhow::Context;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
@@ -58,7 +59,7 @@ fn main() -> ExitCode {
     }
     if std::env::args_os().nth(1).is_some_and(|argument| argument == "router") {
         agent_engine::oom::protect_agent();
-        return agent::router::main();
+        return router::main();
     }
     if std::env::args_os().nth(1).is_some_and(|argument| argument == "tunnel") {
         return agent_engine::network::tunnel::process::main();
@@ -106,7 +107,7 @@ fn run(mut config: Config, matches: &ArgMatches) -> anyhow::Result<()> {
         let result = match config.command {
             Some(Command::Shutdown) => {
                 let halted = halt::run(&config).await;
-                agent::router::stop(&config).await;
+                router::stop(&config.run_dir).await;
                 agent::swarm::controller::Controller::new(&config).stop().await;
                 halted
             }

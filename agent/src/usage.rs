@@ -6,18 +6,18 @@ pub(crate) mod load;
 mod sample;
 pub(crate) mod volumes;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use agent_engine::Engine;
 use agent_router::Requests;
+use agent_routes::router;
 use proto::v1::UsageSample;
 use tokio::time::MissedTickBehavior;
 
 use self::host::Host;
 use self::sample::{Reading, Task};
 use self::volumes::VolumeSizes;
-use crate::config::Config;
 
 /// Rates over a shorter time would be mostly noise. The first sample of a session covers this much.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,9 +35,9 @@ pub struct Sampler {
 
 impl Sampler {
     /// Nothing is read yet.
-    pub fn new(engine: Engine, config: &Config) -> Self {
+    pub fn new(engine: Engine, data_dir: PathBuf, run_dir: &Path) -> Self {
         let volumes = VolumeSizes::new(engine.clone());
-        Self { engine, volumes, data_dir: config.data_dir.clone(), router: crate::router::client(config) }
+        Self { engine, volumes, data_dir, router: router::client(run_dir) }
     }
 
     /// Calls `send` with a sample after a second and then once per `interval`, until it is dropped.

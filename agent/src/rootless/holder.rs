@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use agent_engine::new_namespaces;
 use agent_node::rootless::NETWORK;
+use agent_routes::router;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind, mount_change};
@@ -116,7 +117,7 @@ fn kill_orphans(run_dir: &Path) -> Result<(), Error> {
         return Err(Error(format!("another agent uses {}; stop that one first", run_dir.display())));
     }
     let kill = || -> io::Result<()> {
-        for socket in ["keeper.sock", crate::router::SOCKET] {
+        for socket in ["keeper.sock", router::SOCKET] {
             if let Ok(stream) = UnixStream::connect(run_dir.join(socket)) {
                 let process =
                     pidfd_open(rustix::net::sockopt::socket_peercred(stream)?.pid, PidfdFlags::empty())?;

@@ -8,6 +8,7 @@ use agent_identity::tls::{self, DialError};
 use agent_node::host;
 use agent_node::link::Link;
 use agent_overlay::fabric::Fabric;
+use agent_routes::router::Router;
 use agent_task::assignment::{AssignmentSet, ChainError};
 use prost::Message as _;
 use proto::Streaming;
@@ -27,7 +28,6 @@ use tracing::{info, warn};
 use super::abilities::Abilities;
 use super::address::Addresses;
 use super::{Session, health, register};
-use crate::router::Router;
 use crate::usage::load;
 use crate::volume::ClusterVolumes;
 

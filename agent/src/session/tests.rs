@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_routes::router;
 use agent_task::machine::{Health, Seen};
 use proto::v1::dispatch_server::Dispatch;
 use proto::v1::session_request::Message as Up;
@@ -183,7 +184,7 @@ impl Bench {
                 registry: None,
                 tasks,
                 fabric,
-                router: crate::router::Router::default(),
+                router: router::Router::default(),
                 floating: Default::default(),
                 volumes: None,
             },

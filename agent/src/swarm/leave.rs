@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use agent_node::error::describe;
+use agent_routes::router;
 use agent_task::assignment::Change;
 use proto::v1::SetNodeRoleRequest;
 use proto::v1::swarm_client::SwarmClient;
@@ -12,7 +13,6 @@ use tracing::{info, warn};
 
 use super::Shared;
 use super::service::{connect, failed};
-use crate::router;
 
 /// For the other managers to go on without this one.
 const DEMOTE_TIMEOUT: Duration = Duration::from_secs(12);
@@ -80,7 +80,7 @@ impl Shared {
             link.controllers.clear();
         });
         self.erase_controller().await?;
-        router::stop(&parts.config).await;
+        router::stop(&parts.config.run_dir).await;
         // The networks go after the tasks, which may need them to stop in good order.
         parts.tasks.assign(Change::Whole(Vec::new())).await;
         self.remove_tasks().await;

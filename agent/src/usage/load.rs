@@ -8,6 +8,7 @@ use agent_engine::container::usage::Meter;
 use agent_engine::network::Inbound;
 use agent_overlay::fabric::Fabric;
 use agent_router::Load;
+use agent_routes::router::Router;
 use futures::{FutureExt as _, StreamExt as _};
 use proto::v1::load_client::LoadClient;
 use proto::v1::{LoadQuery, LoadReport, LoadSample, RouteLoad, TaskLoad, TaskLoadQuery};
@@ -17,7 +18,6 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::{MIN_INTERVAL, ROUTER_TIMEOUT, Sampler, gauge};
-use crate::router::Router;
 
 /// Before the controller or the router is called again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -27,7 +27,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
 use self::member::Member;
-use crate::config::Config;
 
 pub use self::exchange::Service;
 
@@ -95,7 +94,9 @@ impl Floating {
     /// Takes part in the election until `stop`. It has a thread of its own, so that a busy agent is not taken for dead.
     pub async fn run(
         self,
-        config: Config,
+        options: Options,
+        data_dir: PathBuf,
+        router: agent_router::Client,
         identity: watch::Receiver<Arc<Identity>>,
         shutdown: Shutdown,
         stop: CancellationToken,
@@ -105,9 +106,9 @@ impl Floating {
         let thread = spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let ended = runtime.block_on(async {
-                self.restore(&config.data_dir.join(PLAN));
-                let member =
-                    Member::new(Arc::clone(&self.0), &config, identity).map_err(std::io::Error::other)?;
+                self.restore(&data_dir.join(PLAN));
+                let member = Member::new(Arc::clone(&self.0), &options, router, identity)
+                    .map_err(std::io::Error::other)?;
                 self.follow(member, &shutdown, &stop).await;
                 std::io::Result::Ok(())
             });

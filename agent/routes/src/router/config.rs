@@ -68,7 +68,7 @@ fn milliseconds(text: &str) -> Result<u32, String> {
 
 impl Options {
     /// For a user who may not listen on 80 and 443.
-    pub(crate) fn use_unprivileged_ports(&mut self) {
+    pub fn use_unprivileged_ports(&mut self) {
         self.http.iter_mut().for_each(|address| address.set_port(9080));
         self.https.iter_mut().for_each(|address| address.set_port(9443));
     }

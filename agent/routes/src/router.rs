@@ -28,12 +28,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::config::Config;
-
 pub use self::config::Options;
 
 /// The control socket, in the agent's run directory.
-pub(crate) const SOCKET: &str = "router.sock";
+pub const SOCKET: &str = "router.sock";
 /// The standard error of the last router that was started, in the agent's run directory.
 const LOG: &str = "router.log";
 const SUBJECT: &str = "router";
@@ -67,15 +65,15 @@ fn run(socket: &Path) -> Result<(), Error> {
     Ok(agent_router::run_with(socket, host_network::socket)?)
 }
 
-/// A client for the router of the agent with this configuration.
-pub fn client(config: &Config) -> Client {
-    Client::new(config.run_dir.join(SOCKET))
+/// A client for the router of the agent with this run directory.
+pub fn client(run_dir: &Path) -> Client {
+    Client::new(run_dir.join(SOCKET))
 }
 
-/// Stops the router of the agent with this configuration, if one runs.
-pub async fn stop(config: &Config) {
+/// Stops the router of the agent with this run directory, if one runs.
+pub async fn stop(run_dir: &Path) {
     problems::clear(SUBJECT);
-    if let Err(error) = client(config).stop().await {
+    if let Err(error) = client(run_dir).stop().await {
         warn!(error = describe(&error), "cannot stop the router");
     }
 }
@@ -113,16 +111,18 @@ impl Router {
     /// Keeps the router as it was told, until the agent ends. It is stopped then only if the containers are.
     pub async fn supervise(
         self,
-        config: Config,
+        options: Options,
+        run_dir: PathBuf,
         fabric: Fabric,
         link: watch::Receiver<Link>,
         shutdown: Shutdown,
     ) {
         let supervisor = Supervisor {
-            client: Client::new(config.run_dir.join(SOCKET)),
+            client: Client::new(run_dir.join(SOCKET)),
             // Now: once the file has been replaced, the kernel names it differently.
             program: std::env::current_exe().unwrap_or_default(),
-            config: &config,
+            options: &options,
+            run_dir: &run_dir,
             publisher: fabric.publisher().clone(),
             fabric,
             link,
@@ -133,7 +133,7 @@ impl Router {
         };
         shutdown.token().run_until_cancelled(supervisor.run(self.0.subscribe())).await;
         if shutdown.stop_containers() {
-            stop(&config).await;
+            stop(&run_dir).await;
         }
     }
 }
@@ -181,7 +181,8 @@ fn fallback(shared: &SharedPorts, listeners: &[SocketAddr]) -> Vec<SocketAddr> {
 struct Supervisor<'a> {
     client: Client,
     program: PathBuf,
-    config: &'a Config,
+    options: &'a Options,
+    run_dir: &'a Path,
     link: watch::Receiver<Link>,
     /// Whether this agent has started a router. That one is not replaced, even if the program's file has changed.
     started: bool,
@@ -212,7 +213,7 @@ impl Supervisor<'_> {
                         self.fabric.keep_nearest(routing).await;
                     }
                     self.wanted_challenges = routing.iter().flat_map(|routing| routing.challenge_ids.clone()).collect();
-                    wanted = routing.map(|routing| self.config.router.config(routing));
+                    wanted = routing.map(|routing| self.options.config(routing));
                     self.configured = None;
                 }
                 _ = distances.changed() => told.mark_changed(),
@@ -273,11 +274,11 @@ impl Supervisor<'_> {
 
     /// Starts a router and waits until it answers. Returns its process ID.
     async fn start(&mut self) -> Result<u32, Error> {
-        let log = self.config.run_dir.join(LOG);
+        let log = self.run_dir.join(LOG);
         let stderr =
             std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&log)?;
         let mut command = tokio::process::Command::new(&self.program);
-        command.arg("router").arg(std::path::absolute(self.config.run_dir.join(SOCKET))?).current_dir("/");
+        command.arg("router").arg(std::path::absolute(self.run_dir.join(SOCKET))?).current_dir("/");
         // In a group of its own, Ctrl-C for the agent does not reach it. While the agent lives, tokio reaps it.
         command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
         let runtime = tokio::runtime::Handle::current();

@@ -18,7 +18,6 @@ use tracing::{info, warn};
 use super::exchange::{self, Exchange};
 use super::hook::Hook;
 use super::{Options, Shared};
-use crate::config::Config;
 
 /// The router's time to answer.
 const ROUTER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,16 +57,17 @@ pub(super) struct Member {
 impl Member {
     pub(super) fn new(
         shared: Arc<Shared>,
-        config: &Config,
+        options: &Options,
+        router: agent_router::Client,
         identity: watch::Receiver<Arc<Identity>>,
     ) -> Result<Self, NetworkError> {
         Ok(Self {
             shared,
-            options: config.floating.clone(),
+            options: options.clone(),
             identity,
             kernel: Addresses::open()?,
-            router: crate::router::client(config),
-            hook: Hook::new(config.floating.hook.clone()),
+            router,
+            hook: Hook::new(options.hook.clone()),
             plan: FloatingPlan::default(),
             addresses: Vec::new(),
             exchanges: JoinSet::new(),
