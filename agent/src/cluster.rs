@@ -7,6 +7,7 @@ use std::sync::Arc;
 use agent_identity::rejoin::Rejoin;
 use agent_identity::store::Store;
 use agent_identity::{Identity, join, renew, server};
+use agent_monitoring::usage::Sampler;
 use agent_node::link::Link;
 use agent_overlay::fabric::Fabric;
 use agent_overlay::link::LinkApi;
@@ -29,7 +30,6 @@ use crate::report::Reports;
 use crate::session::backoff::Backoff;
 use crate::session::{Node, Session};
 use crate::task::supervisor::Handle;
-use crate::usage::Sampler;
 
 /// The part of the agent that is there only in a cluster.
 #[derive(Debug, Clone)]

@@ -13,6 +13,7 @@ use agent_engine::ImageGc;
 use agent_engine::image::{RegistrySettings, SettingsError};
 use agent_engine::network::overlay::DATA_PORT;
 use agent_identity::JoinToken;
+use agent_monitoring::prometheus;
 use agent_routes::{floating, router};
 use clap::Parser;
 use proto::v1::GenericResource;
@@ -62,7 +63,7 @@ pub struct Config {
     pub floating: floating::Options,
     /// How metrics are served.
     #[command(flatten)]
-    pub prometheus: crate::prometheus::Options,
+    pub prometheus: prometheus::Options,
     /// Name of this node in the cluster [default: the hostname]
     #[arg(long, value_name = "NODE")]
     pub name: Option<String>,

@@ -17,6 +17,8 @@ use agent_engine::{Engine, EngineConfig, EngineError};
 use agent_identity::server::{self, ServerError};
 use agent_identity::store::{Store, StoreError};
 use agent_identity::{Identity, JoinError};
+use agent_monitoring::prometheus;
+use agent_monitoring::usage::Sampler;
 use agent_node::error::describe;
 use agent_node::link::Link;
 use agent_node::shutdown::Shutdown;
@@ -45,7 +47,6 @@ use crate::swarm::{Files, Swarm};
 use crate::task::container::Containers;
 use crate::task::fetch::Fetcher;
 use crate::task::supervisor::{self, Handle};
-use crate::usage::Sampler;
 use crate::volume::ClusterVolumes;
 
 /// Why the agent ended, other than by being told to.
@@ -253,7 +254,7 @@ async fn serve(
     let metrics_address = metrics.as_ref().and_then(|listener| listener.local_addr().ok());
     if let Some(listener) = metrics {
         let serving =
-            crate::prometheus::serve(listener, config.prometheus.clone(), sampler.clone(), link_seen.clone());
+            prometheus::serve(listener, config.prometheus.clone(), sampler.clone(), link_seen.clone());
         parts.spawn(done(stop.clone().run_until_cancelled_owned(serving)));
     }
     let builder = agent_build::Builder::new(engine.clone());

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use agent_identity::Identity;
+use agent_monitoring::usage::Sampler;
 use agent_node::link::Link;
 use proto::v1::GenericResource;
 use tokio::runtime::{Builder, Handle};
@@ -27,7 +28,6 @@ use tracing::{debug, info, warn};
 use crate::duties::Duties;
 use crate::peer::Neighbours;
 use crate::report::Reports;
-use crate::usage::Sampler;
 use backoff::Backoff;
 use stream::SessionError;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use agent_identity::Identity;
 use agent_identity::tls::{self, DialError};
+use agent_monitoring::usage::load;
 use agent_node::host;
 use agent_node::link::Link;
 use agent_overlay::fabric::Fabric;
@@ -28,7 +29,6 @@ use tracing::{info, warn};
 use super::abilities::Abilities;
 use super::address::Addresses;
 use super::{Session, health, register};
-use crate::usage::load;
 use crate::volume::ClusterVolumes;
 
 /// Messages that may wait to go up; a session that does not take them has ended.

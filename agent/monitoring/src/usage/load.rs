@@ -28,7 +28,7 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_CONCURRENT_SCRAPES: usize = 128;
 
 /// Runs beside a session, on its connection, until it is dropped.
-pub(crate) async fn report(channel: Channel, sampler: Sampler, router: Router, fabric: Option<Fabric>) {
+pub async fn report(channel: Channel, sampler: Sampler, router: Router, fabric: Option<Fabric>) {
     loop {
         let (reports, waiting) = mpsc::channel(4);
         let ended = tokio::select! {

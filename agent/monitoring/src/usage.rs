@@ -2,7 +2,7 @@
 
 mod gauge;
 pub(crate) mod host;
-pub(crate) mod load;
+pub mod load;
 mod sample;
 pub(crate) mod volumes;
 
