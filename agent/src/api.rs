@@ -25,6 +25,7 @@ mod volume;
 
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 
+use agent_distribution::fetch::Fetcher;
 use agent_engine::Engine;
 use agent_node::link::Link;
 use agent_node::shutdown::Shutdown;
@@ -37,7 +38,6 @@ use tonic::{Request, Response, Status};
 use tracing::Instrument;
 
 use self::reach::Reach;
-use crate::task::fetch::Fetcher;
 
 /// Messages that may wait for a slow client before the source is paused.
 const STREAM_QUEUE: usize = 16;

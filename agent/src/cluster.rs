@@ -4,6 +4,9 @@
 
 use std::sync::Arc;
 
+use agent_distribution::peer::share::Share;
+use agent_distribution::peer::{Channels, Neighbours};
+use agent_distribution::registry::Registry;
 use agent_identity::rejoin::Rejoin;
 use agent_identity::store::Store;
 use agent_identity::{Identity, join, renew, server};
@@ -23,9 +26,6 @@ use crate::api::{self, Api};
 use crate::config::Config;
 use crate::daemon::Failure;
 use crate::duties::Duties;
-use crate::peer::share::Share;
-use crate::peer::{Channels, Neighbours};
-use crate::registry::Registry;
 use crate::report::Reports;
 use crate::session::backoff::Backoff;
 use crate::session::{Node, Session};

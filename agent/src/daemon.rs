@@ -11,6 +11,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use agent_distribution::fetch::Fetcher;
+use agent_distribution::hello::{self, HelloError};
+use agent_distribution::peer::copies;
 use agent_engine::image::SettingsError;
 use agent_engine::network::host_network;
 use agent_engine::{Engine, EngineConfig, EngineError};
@@ -37,15 +40,12 @@ use crate::api::{self, Api};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::docker::{self, DockerSockets};
-use crate::hello::{self, HelloError};
-use crate::peer::copies;
 use crate::preflight::{self, Obstacle};
 use crate::report::Reports;
 use crate::session::Node;
 use crate::swarm::controller::Controller;
 use crate::swarm::{Files, Swarm};
 use crate::task::container::Containers;
-use crate::task::fetch::Fetcher;
 use crate::task::supervisor::{self, Handle};
 use crate::volume::ClusterVolumes;
 

@@ -1,5 +1,6 @@
 //! What this node does for the cluster: tasks, its networks and the ports that lead to them.
 
+use agent_distribution::registry;
 use agent_identity::rejoin::EndDuties;
 use agent_overlay::fabric::Fabric;
 use agent_routes::floating::Floating;
@@ -24,7 +25,7 @@ pub struct Duties {
     /// Its cluster volumes.
     pub volumes: Option<ClusterVolumes>,
     /// Its registry and trust rules.
-    pub registry: Option<std::sync::Arc<crate::registry::Registry>>,
+    pub registry: Option<std::sync::Arc<registry::Registry>>,
 }
 
 impl EndDuties for Duties {

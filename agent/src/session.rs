@@ -15,6 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use agent_distribution::peer::Neighbours;
 use agent_identity::Identity;
 use agent_monitoring::usage::Sampler;
 use agent_node::link::Link;
@@ -26,7 +27,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::duties::Duties;
-use crate::peer::Neighbours;
 use crate::report::Reports;
 use backoff::Backoff;
 use stream::SessionError;

@@ -10,11 +10,9 @@
 mod admission;
 mod archive;
 pub mod container;
-pub mod fetch;
 mod file;
 mod generic;
 mod hook;
-pub(crate) mod login;
 mod names;
 pub(crate) mod probe;
 mod stack;

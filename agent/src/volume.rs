@@ -31,6 +31,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agent_distribution::fetch::Fetcher;
 use agent_engine::container::mount::Mount;
 use agent_engine::storage::rsync::Directory;
 use agent_engine::volume::{Mark, Role, Slot, Stored, VolumeError, Volumes};
@@ -47,8 +48,6 @@ use tokio::sync::{RwLock, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-
-use crate::task::fetch::Fetcher;
 
 /// Transfers that one node receives at a time. The last pass of a move does not wait for them.
 const MAX_TRANSFERS: usize = 4;

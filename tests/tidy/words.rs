@@ -217,7 +217,7 @@ const RULES: &[Rule] = &[
             "lib/buildkit/build.rs",
             "lib/dashboard/build.rs",
             "proto/build.rs",
-            "agent/build.rs",
+            "agent/distribution/build.rs",
             "tests/",
         ],
         in_tests: true,

@@ -1,6 +1,7 @@
 //! Images: pulling one with its progress, and listing those that are here. What else can be done with them is the
 //! service in [`service`](self::service).
 
+use agent_distribution::hello;
 use agent_engine::image::{
     ImageFilter, ImageSummary, Images, LayerStep, Platform, PullError, PullOptions, PullProgress, Reference,
     VariantKind, VariantSummary,
@@ -15,7 +16,6 @@ use tracing::Instrument;
 use super::filter::Filters;
 use super::push::login;
 use super::{Api, STREAM_QUEUE};
-use crate::hello;
 
 mod archive;
 mod build;
@@ -150,7 +150,7 @@ pub(super) async fn resolve(
     let ask = |login: Option<agent_engine::image::Credentials>| async move {
         images.resolve(image, login.as_ref()).await
     };
-    Ok(match crate::task::login::first_accepted(login, ask).await {
+    Ok(match agent_distribution::login::first_accepted(login, ask).await {
         Ok((digest, login)) => {
             let pinned = image.pinned(&digest);
             let digest = digest.to_string();

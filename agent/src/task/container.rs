@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use agent_distribution::fetch::Fetcher;
+use agent_distribution::peer::Neighbours;
 use agent_engine::container::ContainerConfig;
 use agent_engine::container::health::HealthStatus;
 use agent_engine::container::logs::TaskOrigin;
@@ -25,12 +27,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use super::fetch::Fetcher;
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::{Failure, World};
 use super::{archive, file, generic, hook, probe, stack, writers};
-use crate::peer::Neighbours;
 use crate::volume::ClusterVolumes;
 
 /// Until a task that is not wanted any more is told to end: the controller tells all nodes within 100 ms that it takes no

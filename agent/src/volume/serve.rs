@@ -4,6 +4,7 @@
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
+use agent_distribution::peer::pace::Pace;
 use agent_engine::storage::rsync;
 use agent_engine::volume::{Role, Stored};
 use agent_identity::server;
@@ -18,7 +19,6 @@ use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::{Request, Response, Status};
 
 use super::{Assigned, ClusterVolumes, Fault, POLL, snapshot_name};
-use crate::peer::pace::Pace;
 
 /// The most bytes in one message.
 pub(super) const PIECE: usize = 256 << 10;

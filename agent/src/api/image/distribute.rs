@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_distribution::hello;
 use agent_engine::image::{Blob, Receiving};
 use agent_node::error;
 use bytes::Bytes;
@@ -16,7 +17,6 @@ use tonic::Status;
 use tracing::{Instrument as _, info};
 
 use crate::api::Api;
-use crate::hello;
 
 /// Pieces of a blob that wait for the disk.
 const PIECES: usize = 4;

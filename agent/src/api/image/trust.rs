@@ -33,8 +33,9 @@ impl ImageTrust for Api {
         let ask = |login: Option<agent_engine::image::Credentials>| async move {
             self.engine.images().signatures(name, login.as_ref()).await
         };
-        let (found, _) =
-            crate::task::login::first_accepted(login, ask).await.map_err(|fault| error::pull(&fault))?;
+        let (found, _) = agent_distribution::login::first_accepted(login, ask)
+            .await
+            .map_err(|fault| error::pull(&fault))?;
         let signatures = found
             .into_iter()
             .map(|it| v1::ImageSignature { content: it.content, annotations: it.annotations });

@@ -7,7 +7,7 @@
 
 mod channels;
 pub mod copies;
-pub(crate) mod pace;
+pub mod pace;
 mod remote;
 pub mod share;
 

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep_until};
 
 /// Hands out time for bytes, in the order in which it is asked.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub struct Pace {
     /// Bytes per second.
     rate: u64,
     /// When all that was handed out will be over.
@@ -15,12 +15,12 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    pub(crate) fn new(rate: u64) -> Self {
+    pub fn new(rate: u64) -> Self {
         Self { rate: rate.max(1), free_at: Mutex::new(Instant::now()) }
     }
 
     /// Returns when so many bytes may be sent.
-    pub(crate) async fn take(&self, bytes: usize) {
+    pub async fn take(&self, bytes: usize) {
         let takes = Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / self.rate);
         let begins = {
             let mut free_at = self.free_at.lock();

@@ -8,7 +8,7 @@ use std::process::Command;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let manifest = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?);
-    let source = manifest.join("hello/src");
+    let source = manifest.join("../hello/src");
     println!("cargo::rerun-if-changed={}", source.display());
     let output = Path::new(&env::var("OUT_DIR")?).join("hello");
     let mut rustc = Command::new(env::var("RUSTC")?);

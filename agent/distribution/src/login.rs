@@ -5,7 +5,7 @@ use agent_engine::image::{Credentials, PullError};
 
 /// Asks with the service's login; if that is refused, with the node's own, and then with none. Returns the answer and the login
 /// that got it.
-pub(crate) async fn first_accepted<T, F: Future<Output = Result<T, PullError>>>(
+pub async fn first_accepted<T, F: Future<Output = Result<T, PullError>>>(
     of_service: Option<Credentials>,
     ask: impl Fn(Option<Credentials>) -> F,
 ) -> Result<(T, Option<Credentials>), PullError> {
