@@ -54,7 +54,7 @@ pub struct Api {
     /// What is known of the cluster.
     pub link: watch::Receiver<Link>,
     /// Its part in cluster volumes.
-    pub volumes: crate::volume::ClusterVolumes,
+    pub volumes: agent_cluster_volumes::ClusterVolumes,
     /// To end the agent.
     pub shutdown: Shutdown,
 }
@@ -243,8 +243,9 @@ impl NodeControl for Api {
 
 /// All services of a node.
 pub fn services(api: &Api) -> Routes {
+    let routes = proto::reflection::add_to(api.builder.routes(), v1::Daemon::Agent);
     proto::routes(
-        proto::reflection::add_to(api.builder.routes(), v1::Daemon::Agent),
+        proto::routes(routes, api.volumes.services()),
         [
             v1::node_control_server::service(api.clone()),
             v1::events_server::service(api.clone()),
@@ -254,8 +255,6 @@ pub fn services(api: &Api) -> Routes {
             v1::container_ports_server::service(api.clone()),
             v1::registries_server::service(api.clone()),
             v1::volumes_server::service(api.clone()),
-            v1::volume_data_server::service(api.volumes.clone()),
-            v1::node_backups_server::service(api.volumes.clone()).max_decoding_message_size(64 << 20),
             v1::networks_server::service(api.clone()),
             v1::images_server::service(api.clone()),
             v1::image_trust_server::service(api.clone()),

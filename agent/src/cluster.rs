@@ -85,7 +85,7 @@ impl Cluster {
             services = v1::peer_server::service(share).add_to(services);
         }
         self.api.volumes.join(current.clone());
-        services = v1::transfer_server::service(self.api.volumes.clone()).add_to(services);
+        services = self.api.volumes.transfer_service().add_to(services);
         services = v1::node_link_server::service(LinkApi(self.link.clone())).add_to(services);
         self.fabric.set_api(self.config.listen);
         let told = Arc::new(Notify::new());

@@ -11,6 +11,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use agent_cluster_volumes::ClusterVolumes;
 use agent_distribution::fetch::Fetcher;
 use agent_distribution::hello::{self, HelloError};
 use agent_distribution::peer::copies;
@@ -47,7 +48,6 @@ use crate::swarm::controller::Controller;
 use crate::swarm::{Files, Swarm};
 use crate::task::container::Containers;
 use crate::task::supervisor::{self, Handle};
-use crate::volume::ClusterVolumes;
 
 /// Why the agent ended, other than by being told to.
 #[derive(Debug, thiserror::Error)]

@@ -1,5 +1,6 @@
 //! What this node does for the cluster: tasks, its networks and the ports that lead to them.
 
+use agent_cluster_volumes::ClusterVolumes;
 use agent_distribution::registry;
 use agent_identity::rejoin::EndDuties;
 use agent_overlay::fabric::Fabric;
@@ -9,7 +10,6 @@ use agent_task::assignment::Change;
 use futures::future::BoxFuture;
 
 use crate::task::supervisor::Handle;
-use crate::volume::ClusterVolumes;
 
 /// Where the cluster's wishes go.
 #[derive(Debug, Clone)]

@@ -37,4 +37,3 @@ pub mod rootless;
 pub mod session;
 pub mod swarm;
 pub mod task;
-pub mod volume;

@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use agent_cluster_volumes::ClusterVolumes;
 use agent_identity::Identity;
 use agent_identity::tls::{self, DialError};
 use agent_monitoring::usage::load;
@@ -29,7 +30,6 @@ use tracing::{info, warn};
 use super::abilities::Abilities;
 use super::address::Addresses;
 use super::{Session, health, register};
-use crate::volume::ClusterVolumes;
 
 /// Messages that may wait to go up; a session that does not take them has ended.
 const QUEUE: usize = 64;

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use agent_cluster_volumes::ClusterVolumes;
 use agent_distribution::fetch::Fetcher;
 use agent_distribution::peer::Neighbours;
 use agent_engine::container::ContainerConfig;
@@ -31,7 +32,6 @@ use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::{Failure, World};
 use super::{archive, file, generic, hook, probe, stack, writers};
-use crate::volume::ClusterVolumes;
 
 /// Until a task that is not wanted any more is told to end: the controller tells all nodes within 100 ms that it takes no
 /// new connections, and each of them changes its packet filter at once.

@@ -26,11 +26,11 @@ use super::{ClusterVolumes, Fault, snapshot_name};
 /// Begins the name of a file that holds a part of a snapshot's stream. The snapshot, `+` and its parent follow.
 const SPOOL: &str = "spool-";
 
-pub(super) type Client = TransferClient;
+pub(crate) type Client = TransferClient;
 
 /// How far a transfer is.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     pub(super) received: AtomicU64,
     pub(super) expected: AtomicU64,
 }
@@ -42,7 +42,7 @@ impl Progress {
 }
 
 /// One volume on another node.
-pub(super) struct Remote {
+pub(crate) struct Remote {
     pub(super) client: Client,
     pub(super) claim: VolumeClaim,
     pub(super) progress: Arc<Progress>,

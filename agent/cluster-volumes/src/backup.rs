@@ -33,7 +33,7 @@ const MAX_PARALLEL: usize = 4;
 
 /// The scheduled backups of one volume.
 #[derive(Default)]
-pub(super) struct Schedule {
+pub(crate) struct Schedule {
     running: Option<AbortOnDropHandle<()>>,
     /// When the last one began, and with which settings.
     last: Option<(Instant, AssignedBackup)>,

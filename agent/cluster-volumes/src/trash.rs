@@ -18,7 +18,7 @@ const MAX_REPORTED: usize = 1000;
 
 impl ClusterVolumes {
     /// Oldest first.
-    pub(crate) fn trash(&self) -> Vec<TrashEntry> {
+    pub fn trash(&self) -> Vec<TrashEntry> {
         let shown = |entry: agent_engine::volume::TrashEntry| TrashEntry {
             volume: Some(DiskVolume { name: entry.name, ..inventory::describe(&entry.stored) }),
             key: entry.stored.config.name,
@@ -32,7 +32,7 @@ impl ClusterVolumes {
         self.assignments().iter().any(|assigned| assigned.replacement == key)
     }
 
-    pub(crate) async fn empty_trash(&self, keys: &[String]) -> Result<(), Fault> {
+    pub async fn empty_trash(&self, keys: &[String]) -> Result<(), Fault> {
         for entry in self.trash().into_iter().filter(|entry| keys.contains(&entry.key)) {
             if !self.is_replacement(&entry.key) {
                 self.store().remove_marked(&entry.key).await?;
@@ -106,7 +106,7 @@ impl ClusterVolumes {
     }
 
     /// For data that no cluster has assigned.
-    pub(crate) async fn rename(&self, request: RenameVolumeRequest) -> Result<(), Fault> {
+    pub async fn rename(&self, request: RenameVolumeRequest) -> Result<(), Fault> {
         let RenameVolumeRequest { from, name, replace } = request;
         if !self.trash().iter().any(|entry| entry.key == from) {
             self.check_own(&from)?;

@@ -24,7 +24,7 @@ use super::{ClusterVolumes, Fault};
 
 /// The moves of this node.
 #[derive(Debug, Default)]
-pub(super) struct Moves {
+pub(crate) struct Moves {
     /// By ticket.
     offers: Mutex<BTreeMap<String, Offer>>,
     /// Held while a container that has left is stopped or settled.

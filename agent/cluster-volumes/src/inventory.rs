@@ -11,7 +11,7 @@ use proto::v1::{DiskVolume, Inventory, NetworkAddress, RunningTask};
 use super::ClusterVolumes;
 
 /// The labels by which a stack finds a volume.
-pub(super) fn labels(stored: &Stored) -> BTreeMap<String, String> {
+pub(crate) fn labels(stored: &Stored) -> BTreeMap<String, String> {
     let mut labels = stored.config.labels.clone();
     labels.retain(|key, _| key == STACK_LABEL || key == SLOT_LABEL);
     labels

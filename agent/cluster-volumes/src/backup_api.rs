@@ -24,7 +24,7 @@ const NEWS_DELAY: Duration = Duration::from_secs(5);
 type Step = Result<v1::BackUpTogetherResponse, Status>;
 
 /// The controller that keeps the nodes of one backup in step.
-pub(super) struct Coordinator {
+pub(crate) struct Coordinator {
     requests: Streaming<v1::BackUpTogetherRequest>,
     responses: mpsc::Sender<Step>,
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use agent_engine::container::{Update, restart::RestartPolicy};
+use agent_engine::container::Update;
+use agent_engine::container::restart::RestartPolicy;
 use agent_engine::storage::Error;
-use agent_engine::volume::Removal;
-use agent_engine::volume::{Stored, VolumeError};
+use agent_engine::volume::{Removal, Stored, VolumeError};
 use agent_engine::{ContainerState, EngineError};
 use proto::v1::get_container_outcome_response::Outcome;
 use proto::v1::send_container_part_request::Part;
@@ -16,15 +16,15 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use tonic::Response;
 
 use super::{Journal, Offer};
-use crate::volume::serve::{Data, Flush, PIECE, pour, streamed};
-use crate::volume::{ClusterVolumes, Fault};
+use crate::serve::{Data, Flush, PIECE, pour, streamed};
+use crate::{ClusterVolumes, Fault};
 
 /// Between two questions to the target.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 impl ClusterVolumes {
     /// Answers the ticket. It replaces an earlier offer of the container.
-    pub(in crate::volume) fn offer(&self, request: v1::OfferContainerRequest) -> Result<String, Fault> {
+    pub(crate) fn offer(&self, request: v1::OfferContainerRequest) -> Result<String, Fault> {
         let engine = &self.0.engine;
         let container = engine.inspect(&request.container)?.id;
         if request.to_id == self.identity()?.node_id {
@@ -52,17 +52,13 @@ impl ClusterVolumes {
         })
     }
 
-    pub(in crate::volume) fn offered_volume(
-        &self,
-        caller: &str,
-        claim: &VolumeClaim,
-    ) -> Result<Stored, Fault> {
+    pub(crate) fn offered_volume(&self, caller: &str, claim: &VolumeClaim) -> Result<Stored, Fault> {
         let is_offered = self.offered(caller, &claim.ticket)?.volumes.contains(&claim.name);
         let stored = self.store().stored(&claim.name).filter(|_| is_offered);
         stored.ok_or_else(|| Fault::refused(format!("the container has no volume {}", claim.name)))
     }
 
-    pub(in crate::volume) fn describe_offered(
+    pub(crate) fn describe_offered(
         &self,
         caller: &str,
         ticket: &str,
@@ -80,7 +76,7 @@ impl ClusterVolumes {
     }
 
     /// Answers whether it ran.
-    pub(in crate::volume) async fn stop_offered(&self, caller: &str, ticket: &str) -> Result<bool, Fault> {
+    pub(crate) async fn stop_offered(&self, caller: &str, ticket: &str) -> Result<bool, Fault> {
         let _alone = self.0.moves.settling.lock().await;
         let offer = self.offered(caller, ticket)?;
         let engine = &self.0.engine;
@@ -107,7 +103,7 @@ impl ClusterVolumes {
         }
     }
 
-    pub(in crate::volume) fn send_offered(
+    pub(crate) fn send_offered(
         &self,
         caller: &str,
         request: v1::SendContainerPartRequest,
@@ -148,7 +144,7 @@ impl ClusterVolumes {
     }
 
     /// Asks the target how the move has ended, and removes the container or starts it again.
-    pub(in crate::volume) async fn settle(&self, ticket: &str) -> Result<(), Fault> {
+    pub(crate) async fn settle(&self, ticket: &str) -> Result<(), Fault> {
         let _alone = self.0.moves.settling.lock().await;
         let Some(Journal::Leaving { offer, was_running, restart, started_at_ms }) =
             self.read_journal(ticket)?

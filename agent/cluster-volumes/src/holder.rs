@@ -191,7 +191,7 @@ fn is_empty(directory: PathBuf) -> std::io::Result<bool> {
     Ok(true)
 }
 
-pub(super) fn too_small(fault: Fault, size: u64) -> Fault {
+pub(crate) fn too_small(fault: Fault, size: u64) -> Fault {
     match fault {
         Fault::Storage(error) if error.is_full() && size != 0 => {
             Fault::refused(format!("its data does not fit into {} MiB; choose a larger size", size >> 20))

@@ -17,7 +17,7 @@ type Piece = Result<ExportVolumeResponse, Status>;
 
 impl ClusterVolumes {
     /// Answers the key of a new entry of the trash.
-    pub(crate) async fn import(&self, mut requests: Streaming<ImportVolumeRequest>) -> Result<String, Fault> {
+    pub async fn import(&self, mut requests: Streaming<ImportVolumeRequest>) -> Result<String, Fault> {
         let first = requests.message().await?.unwrap_or_default();
         self.check_replaceable(&first.name).await?;
         let pieces = futures::stream::try_unfold(requests, |mut requests| async move {
@@ -43,7 +43,7 @@ impl ClusterVolumes {
         }
     }
 
-    pub(crate) fn export(&self, name: &str) -> Result<ReceiverStream<Piece>, Fault> {
+    pub fn export(&self, name: &str) -> Result<ReceiverStream<Piece>, Fault> {
         self.store().get(name)?;
         let stored = self.store().stored(name).ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
         check_here(&stored)?;
@@ -86,7 +86,7 @@ impl ClusterVolumes {
     }
 }
 
-pub(super) fn check_here(stored: &Stored) -> Result<(), Fault> {
+pub(crate) fn check_here(stored: &Stored) -> Result<(), Fault> {
     match stored.is_movable() {
         true => Ok(()),
         false => Err(Fault::refused(format!(

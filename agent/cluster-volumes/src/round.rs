@@ -42,7 +42,7 @@ const SYNCED: &str = "synced";
 
 /// What is kept from round to round.
 #[derive(Default)]
-pub(super) struct Puller {
+pub(crate) struct Puller {
     /// For which volume and epoch.
     of: (u64, u64),
     client: Option<Client>,

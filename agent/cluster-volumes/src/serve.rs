@@ -21,19 +21,19 @@ use tonic::{Request, Response, Status};
 use super::{Assigned, ClusterVolumes, Fault, POLL, snapshot_name};
 
 /// The most bytes in one message.
-pub(super) const PIECE: usize = 256 << 10;
+pub(crate) const PIECE: usize = 256 << 10;
 /// How long one call waits for tasks to stop.
 const STOP_POLL: Duration = Duration::from_secs(5);
 /// The newest snapshots stay in any case: a node that was restarted may be in the middle of one.
 const KEPT_NEWEST: usize = 2;
 const MAX_GROUP: usize = 1000;
 
-pub(super) type Data = Pin<Box<dyn Stream<Item = Result<TransferData, Status>> + Send>>;
+pub(crate) type Data = Pin<Box<dyn Stream<Item = Result<TransferData, Status>> + Send>>;
 pub(super) type Sink = mpsc::Sender<Result<TransferData, Status>>;
 
 /// When bytes that were read are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Flush {
+pub(crate) enum Flush {
     /// Their writer may wait for an answer.
     AtOnce,
     /// `btrfs send` writes each command by itself, and a message for each costs time and memory on both nodes.
@@ -41,7 +41,7 @@ pub(super) enum Flush {
 }
 
 /// Sends all of a stream, at `rate` bytes a second unless that is 0.
-pub(super) async fn pour(
+pub(crate) async fn pour(
     mut source: impl AsyncRead + Unpin,
     sink: &Sink,
     rate: u64,
@@ -70,7 +70,7 @@ pub(super) async fn pour(
 }
 
 /// Answers with what `work` sends, and then with its error. It is dropped when the caller hangs up.
-pub(super) fn streamed<F: Future<Output = Result<(), Status>> + Send + 'static>(
+pub(crate) fn streamed<F: Future<Output = Result<(), Status>> + Send + 'static>(
     work: impl FnOnce(Sink) -> F,
 ) -> Response<Data> {
     let (sink, pieces) = mpsc::channel(4);

@@ -7,8 +7,7 @@ use std::time::Duration;
 use agent_engine::container::mount::{Kind, Storage};
 use agent_engine::storage::rsync::Mirror;
 use agent_engine::storage::tool;
-use agent_engine::volume::Removal;
-use agent_engine::volume::{Mark, Role};
+use agent_engine::volume::{Mark, Removal, Role};
 use agent_engine::{Description, EngineError};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -21,8 +20,8 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use tonic::Status;
 
 use super::Journal;
-use crate::volume::pull::{Client, Progress, Remote};
-use crate::volume::{ClusterVolumes, Fault};
+use crate::pull::{Client, Progress, Remote};
+use crate::{ClusterVolumes, Fault};
 
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 /// Marks a volume that is arriving; no cluster volume has this ID.
@@ -60,7 +59,7 @@ impl Taking {
 }
 
 impl ClusterVolumes {
-    pub(in crate::volume) fn take(
+    pub(crate) fn take(
         &self,
         request: v1::TakeContainerRequest,
     ) -> ReceiverStream<Result<TakeContainerResponse, Status>> {
@@ -280,7 +279,7 @@ impl ClusterVolumes {
         self.write_journal(ticket, None).await.map(|()| false)
     }
 
-    pub(in crate::volume) fn outcome(&self, ticket: &str) -> Result<Outcome, Fault> {
+    pub(crate) fn outcome(&self, ticket: &str) -> Result<Outcome, Fault> {
         Ok(match self.read_journal(ticket)? {
             Some(Journal::Taken) => Outcome::Taken,
             Some(_) => Outcome::Open,

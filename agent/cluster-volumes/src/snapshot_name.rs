@@ -1,26 +1,26 @@
 //! The names of snapshots on the disk: `EPOCH-TIME`, and `-LABEL` after that for one that a user took. They sort by age, and
 //! one name means the same content on every node.
 
-pub(super) fn new(epoch: u64, at_ms: u64, label: &str) -> String {
+pub(crate) fn new(epoch: u64, at_ms: u64, label: &str) -> String {
     format!("{epoch:08}-{at_ms:014}{}{label}", if label.is_empty() { "" } else { "-" })
 }
 
-pub(super) fn epoch(name: &str) -> u64 {
+pub(crate) fn epoch(name: &str) -> u64 {
     name.split('-').next().and_then(|epoch| epoch.parse().ok()).unwrap_or_default()
 }
 
 /// When it was taken, in milliseconds since 1970.
-pub(super) fn time(name: &str) -> u64 {
+pub(crate) fn time(name: &str) -> u64 {
     name.split('-').nth(1).and_then(|time| time.parse().ok()).unwrap_or_default()
 }
 
 /// What its user calls it; `None` for one that serves a copy or a move.
-pub(super) fn label(name: &str) -> Option<&str> {
+pub(crate) fn label(name: &str) -> Option<&str> {
     name.splitn(3, '-').nth(2)
 }
 
 /// Whether a name that another node sent is one of these, and so no path.
-pub(super) fn is_valid(name: &str) -> bool {
+pub(crate) fn is_valid(name: &str) -> bool {
     container_spec::mount::is_volume_name(name) && time(name) != 0
 }
 

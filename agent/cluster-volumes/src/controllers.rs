@@ -14,13 +14,13 @@ use tracing::debug;
 
 use super::{Assigned, ClusterVolumes, Fault};
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(250);
 /// A lease is renewed this many times within its length.
 const RENEWALS: u64 = 6;
 
 /// A report about a volume as it is assigned.
-pub(super) fn report(assigned: &VolumeAssignment, kind: Kind) -> VolumeReport {
+pub(crate) fn report(assigned: &VolumeAssignment, kind: Kind) -> VolumeReport {
     VolumeReport {
         name: assigned.name.clone(),
         id: assigned.id,

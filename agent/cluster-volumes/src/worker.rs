@@ -17,7 +17,7 @@ use super::{ClusterVolumes, Fault, POLL, on_disk};
 /// Until a step that has failed is tried again.
 const RETRY: Duration = Duration::from_secs(10);
 
-pub(super) fn mark(assigned: &VolumeAssignment, role: MarkRole) -> Mark {
+pub(crate) fn mark(assigned: &VolumeAssignment, role: MarkRole) -> Mark {
     Mark { id: assigned.id, epoch: assigned.epoch, role, needs_lease: false, is_plain: assigned.is_plain }
 }
 

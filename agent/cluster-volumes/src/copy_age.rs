@@ -9,13 +9,13 @@ use agent_engine::volume::{Role, Stored};
 const FILE: &str = "current";
 
 /// The newest snapshot of a copy.
-pub(super) struct Current {
+pub(crate) struct Current {
     pub(super) snapshot: String,
     /// Since it was last known to equal the volume.
     pub(super) age: Duration,
 }
 
-pub(super) fn write(stored: &Stored, current: &Current) {
+pub(crate) fn write(stored: &Stored, current: &Current) {
     let at_ms = u128::from(now_ms()).saturating_sub(current.age.as_millis());
     let beside = stored.dir.join(FILE).with_extension("new");
     let written = std::fs::write(&beside, format!("{at_ms} {}\n", current.snapshot));
@@ -24,7 +24,7 @@ pub(super) fn write(stored: &Stored, current: &Current) {
     }
 }
 
-pub(super) fn read(stored: &Stored) -> Option<Current> {
+pub(crate) fn read(stored: &Stored) -> Option<Current> {
     stored.mark.filter(|mark| mark.role == Role::Copy)?;
     let text = std::fs::read_to_string(stored.dir.join(FILE)).ok()?;
     let (at_ms, snapshot) = text.strip_suffix('\n')?.split_once(' ')?;

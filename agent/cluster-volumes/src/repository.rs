@@ -10,11 +10,11 @@ use super::{ClusterVolumes, Fault};
 const OWNER_PREFIX: &str = "roadstead-";
 
 /// Tells the backups of this volume from those of an earlier one of its name, which retention must not touch.
-pub(super) fn owner(assigned: &VolumeAssignment) -> String {
+pub(crate) fn owner(assigned: &VolumeAssignment) -> String {
     format!("{OWNER_PREFIX}{}", assigned.id)
 }
 
-pub(super) fn shown(backup: &Backup) -> Snapshot {
+pub(crate) fn shown(backup: &Backup) -> Snapshot {
     Snapshot {
         name: backup.id.clone(),
         created_at_ms: backup.created_at_ms(),
@@ -26,7 +26,7 @@ pub(super) fn shown(backup: &Backup) -> Snapshot {
 
 /// Deletes drafts and expired backups. That takes the repository alone, which a lost node's lock prevents for half an hour,
 /// so its failure is none of the backup.
-pub(super) async fn clean_up(repository: &Repository, owner: &str, settings: &AssignedBackup) {
+pub(crate) async fn clean_up(repository: &Repository, owner: &str, settings: &AssignedBackup) {
     let by_number = (settings.keep_last != 0).then_some(Retention::Last(settings.keep_last));
     let keep = by_number.or((settings.keep_hours != 0).then_some(Retention::Hours(settings.keep_hours)));
     if let Err(error) = repository.forget(owner, keep).await {

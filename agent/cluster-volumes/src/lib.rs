@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Nothing is stored here but the engine's mark on each volume, so an agent that was killed goes on from what it finds.
+#![forbid(unsafe_code)]
 
 mod api;
 mod archive;
@@ -49,6 +50,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
+/// The largest message of a backup call.
+const MAX_BACKUP_MESSAGE_BYTES: usize = 64 << 20;
+
 /// Transfers that one node receives at a time. The last pass of a move does not wait for them.
 const MAX_TRANSFERS: usize = 4;
 /// Between two looks at something that a stopped task waits for.
@@ -58,7 +62,7 @@ type Assigned = Arc<VolumeAssignment>;
 
 /// Why work on a volume failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// The other node is not ready for it yet.
     #[error("{0}")]
     Busy(String),
@@ -169,6 +173,20 @@ fn on_disk(stored: Option<&Stored>) -> OnDisk {
 }
 
 impl ClusterVolumes {
+    /// The gRPC services for users and controllers.
+    pub fn services(&self) -> [proto::Service; 2] {
+        [
+            proto::v1::volume_data_server::service(self.clone()),
+            proto::v1::node_backups_server::service(self.clone())
+                .max_decoding_message_size(MAX_BACKUP_MESSAGE_BYTES),
+        ]
+    }
+
+    /// The gRPC service for other nodes.
+    pub fn transfer_service(&self) -> proto::Service {
+        proto::v1::transfer_server::service(self.clone())
+    }
+
     /// Does nothing before [`ClusterVolumes::run`].
     pub fn new(engine: Engine, fetcher: Fetcher) -> Self {
         Self(Arc::new(Shared {
