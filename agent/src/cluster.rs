@@ -16,6 +16,8 @@ use agent_overlay::fabric::Fabric;
 use agent_overlay::link::LinkApi;
 use agent_routes::floating::Floating;
 use agent_routes::router::{self, Router};
+use agent_supervisor::report::Reports;
+use agent_supervisor::supervisor::Handle;
 use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
@@ -26,10 +28,8 @@ use crate::api::{self, Api};
 use crate::config::Config;
 use crate::daemon::Failure;
 use crate::duties::Duties;
-use crate::report::Reports;
 use crate::session::backoff::Backoff;
 use crate::session::{Node, Session};
-use crate::task::supervisor::Handle;
 
 /// The part of the agent that is there only in a cluster.
 #[derive(Debug, Clone)]

@@ -29,6 +29,9 @@ use agent_node::shutdown::Shutdown;
 use agent_node::{host, systemd};
 use agent_overlay::fabric::Fabric;
 use agent_overlay::publish::Publisher;
+use agent_supervisor::container::Containers;
+use agent_supervisor::report::Reports;
+use agent_supervisor::supervisor::{self, Handle};
 use proto::v1;
 use tokio::net::TcpListener;
 use tokio::sync::broadcast::error::RecvError;
@@ -42,12 +45,9 @@ use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::docker::{self, DockerSockets};
 use crate::preflight::{self, Obstacle};
-use crate::report::Reports;
 use crate::session::Node;
 use crate::swarm::controller::Controller;
 use crate::swarm::{Files, Swarm};
-use crate::task::container::Containers;
-use crate::task::supervisor::{self, Handle};
 
 /// Why the agent ended, other than by being told to.
 #[derive(Debug, thiserror::Error)]

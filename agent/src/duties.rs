@@ -6,10 +6,9 @@ use agent_identity::rejoin::EndDuties;
 use agent_overlay::fabric::Fabric;
 use agent_routes::floating::Floating;
 use agent_routes::router::Router;
+use agent_supervisor::supervisor::Handle;
 use agent_task::assignment::Change;
 use futures::future::BoxFuture;
-
-use crate::task::supervisor::Handle;
 
 /// Where the cluster's wishes go.
 #[derive(Debug, Clone)]

@@ -32,8 +32,6 @@ pub mod docker;
 pub mod duties;
 pub mod halt;
 pub mod preflight;
-pub mod report;
 pub mod rootless;
 pub mod session;
 pub mod swarm;
-pub mod task;

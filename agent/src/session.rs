@@ -19,6 +19,7 @@ use agent_distribution::peer::Neighbours;
 use agent_identity::Identity;
 use agent_monitoring::usage::Sampler;
 use agent_node::link::Link;
+use agent_supervisor::report::Reports;
 use proto::v1::GenericResource;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Notify, watch};
@@ -27,7 +28,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
 use crate::duties::Duties;
-use crate::report::Reports;
 use backoff::Backoff;
 use stream::SessionError;
 

@@ -3,13 +3,13 @@
 use agent_engine::volume::{Removal, VolumeConfig, is_set_aside};
 use agent_engine::{FoundData, VolumeInUse};
 use agent_node::error;
+use agent_supervisor::writers::writers;
 use agent_task::overlap::{Data, Writer};
 use proto::v1::volumes_server::Volumes;
 use proto::{Reply, Responses, Streaming, v1};
 use tonic::{Request, Response, Status};
 
 use super::{Api, traced};
-use crate::task::writers::writers;
 
 /// Volumes and paths in one `FindData` request.
 const MAX_SOURCES: usize = 10_000;

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use agent_routes::router;
+use agent_supervisor::supervisor;
+use agent_supervisor::world::{Failure, World};
 use agent_task::machine::{Health, Seen};
 use proto::v1::dispatch_server::Dispatch;
 use proto::v1::session_request::Message as Up;
@@ -16,8 +18,6 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
 use super::*;
-use crate::task::supervisor;
-use crate::task::world::{Failure, World};
 
 /// One session as the controller sees it.
 struct Peer {

@@ -14,7 +14,7 @@ use super::admission::Admission;
 use super::world::{Failure, World};
 
 /// Does one piece of work, in a span that tells whether it failed.
-pub(super) async fn perform<W: World>(
+pub(crate) async fn perform<W: World>(
     world: Arc<W>,
     admission: Admission,
     task: Arc<TaskAssignment>,

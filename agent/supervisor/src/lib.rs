@@ -6,6 +6,7 @@
 //! which carries the task's id, so an agent that was killed goes on from what it
 //! finds. Deliberately absent: restarting. A task is one-shot; the controller
 //! makes a new one.
+#![forbid(unsafe_code)]
 
 mod admission;
 mod archive;
@@ -14,11 +15,12 @@ mod file;
 mod generic;
 mod hook;
 mod names;
-pub(crate) mod probe;
+pub mod probe;
+pub mod report;
 mod stack;
 pub mod supervisor;
 mod work;
 pub mod world;
-pub(crate) mod writers;
+pub mod writers;
 
 use agent_task::machine;

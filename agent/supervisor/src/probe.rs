@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const MAX_LISTENERS: usize = 1024;
 
 /// Tries these ports of a container at `address`. Routers send nothing to a task without one, so nothing waits for it.
-pub(super) async fn probe(engine: &Engine, id: &str, address: Option<IpAddr>, ports: Vec<u32>) -> Probe {
+pub(crate) async fn probe(engine: &Engine, id: &str, address: Option<IpAddr>, ports: Vec<u32>) -> Probe {
     let container = engine.inspect(id).ok();
     let container = container.as_ref();
     let pid = container.and_then(|container| container.pid);
@@ -52,7 +52,7 @@ async fn accepts(target: SocketAddr, listeners: &[SocketAddr]) -> bool {
 }
 
 /// The listening TCP sockets in the network namespace of a process.
-pub(crate) fn listeners(pid: i32) -> Vec<SocketAddr> {
+pub fn listeners(pid: i32) -> Vec<SocketAddr> {
     let tables = ["tcp", "tcp6"].map(|table| std::fs::File::open(format!("/proc/{pid}/net/{table}")));
     let read =
         |file| ports::listeners(BufReader::new(file).lines().map_while(Result::ok).take(MAX_LISTENERS));

@@ -10,7 +10,7 @@ use proto::v1::Hook;
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Runs the hooks in order, until one fails.
-pub(super) async fn run(engine: &Engine, task_id: &str, hooks: &[Hook]) -> Result<(), String> {
+pub(crate) async fn run(engine: &Engine, task_id: &str, hooks: &[Hook]) -> Result<(), String> {
     for Hook { command, env, user, working_dir, privileged } in hooks.iter().cloned() {
         let program = command.first().cloned().unwrap_or_default();
         let config = ExecConfig { command, env, user, working_dir, privileged, ..ExecConfig::default() };

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 /// What the names stand for.
 #[derive(Debug)]
-pub(super) struct Names(Vec<(&'static str, String)>);
+pub(crate) struct Names(Vec<(&'static str, String)>);
 
 impl Names {
     /// Those of a task on this node.

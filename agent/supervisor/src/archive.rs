@@ -11,7 +11,7 @@ use container_spec::task::PROJECT_PATH_LABEL;
 use proto::v1::TaskAssignment;
 
 /// Keeps the image's content out of these volumes, and names those that are made for this task alone.
-pub(super) fn prepare_mounts(task: &TaskAssignment, mounts: &mut [Mount]) {
+pub(crate) fn prepare_mounts(task: &TaskAssignment, mounts: &mut [Mount]) {
     let files = task.container.iter().flat_map(|container| &container.files);
     for (number, file) in files.filter(|file| file.is_archive).enumerate() {
         let Some(mount) = mounts.iter_mut().find(|mount| is_volume_at(mount, &file.target)) else { continue };
@@ -24,7 +24,7 @@ pub(super) fn prepare_mounts(task: &TaskAssignment, mounts: &mut [Mount]) {
 }
 
 /// The images that carry the task's large archives.
-pub(super) fn images(task: &TaskAssignment) -> Vec<Reference> {
+pub(crate) fn images(task: &TaskAssignment) -> Vec<Reference> {
     task.container
         .iter()
         .flat_map(|container| &container.files)
@@ -36,7 +36,7 @@ pub(super) fn images(task: &TaskAssignment) -> Vec<Reference> {
 ///
 /// # Errors
 /// When an archive is missing, damaged or too large, or no volume is mounted at its target.
-pub(super) async fn unpack_all(
+pub(crate) async fn unpack_all(
     engine: &Engine,
     task: &TaskAssignment,
     mounts: &[Mount],

@@ -14,7 +14,7 @@ const MAX_VARIABLE_BYTES: usize = 128 * 1024 - 1;
 ///
 /// # Errors
 /// When the controller did not send all that the task is to have, or a template asks for what there is not.
-pub(super) fn all(task: &TaskAssignment, names: &Names, env: &[String]) -> Result<Vec<MemoryFile>, String> {
+pub(crate) fn all(task: &TaskAssignment, names: &Names, env: &[String]) -> Result<Vec<MemoryFile>, String> {
     let wanted = task.container.as_ref().map_or(&[][..], |container| &container.files);
     if task.files.len() != wanted.len() {
         return Err(format!(

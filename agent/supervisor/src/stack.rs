@@ -11,7 +11,7 @@ use container_spec::task::STACK_LABEL;
 use proto::v1::TaskAssignment;
 
 /// Applies the task's stack rules, if it has any.
-pub(super) fn apply(task: &TaskAssignment, config: &mut ContainerConfig) {
+pub(crate) fn apply(task: &TaskAssignment, config: &mut ContainerConfig) {
     join_namespaces(task, config);
     let Some(rules) = &task.stack else { return };
     config.slot = Some(slot(task));
@@ -53,7 +53,7 @@ fn join_namespaces(task: &TaskAssignment, config: &mut ContainerConfig) {
 
 /// Whether failed checks leave a task running until it has been healthy once. A database that is killed while it initialises its
 /// data may never start again.
-pub(super) fn waits_for_health(task: &TaskAssignment, slot_volumes: &[String]) -> bool {
+pub(crate) fn waits_for_health(task: &TaskAssignment, slot_volumes: &[String]) -> bool {
     let mounts = task.options.iter().flat_map(|options| options.mounts.iter().cloned());
     let has_data = || {
         !slot_volumes.is_empty()
@@ -63,13 +63,13 @@ pub(super) fn waits_for_health(task: &TaskAssignment, slot_volumes: &[String]) -
 }
 
 /// The slot of a stack's task.
-pub(super) fn slot(task: &TaskAssignment) -> Slot {
+pub(crate) fn slot(task: &TaskAssignment) -> Slot {
     let label = stack_name(task).map(|stack| (STACK_LABEL.to_owned(), stack.to_owned()));
     Slot { name: format!("{}.{}", task.service_name, task.slot), labels: label.into_iter().collect() }
 }
 
 /// The container that has the slot's newest data: the one that runs, or else the one that was started last.
-pub(super) fn last_started<'a>(slot: &Slot, containers: &'a [Arc<Container>]) -> Option<&'a Container> {
+pub(crate) fn last_started<'a>(slot: &Slot, containers: &'a [Arc<Container>]) -> Option<&'a Container> {
     let is_of_slot = |container: &&Container| {
         let name = container.config.name.as_deref().and_then(|name| name.rsplit_once('.'));
         container.config.task.is_some() && name.is_some_and(|(name, _)| name == slot.name)

@@ -7,7 +7,7 @@ use container_spec::mount::{Kind, Mount};
 const COMPOSE_PROJECT_LABEL: &str = "com.docker.compose.project";
 
 /// Every container that mounts data writable, running or not.
-pub(crate) fn writers(engine: &Engine) -> Vec<Writer> {
+pub fn writers(engine: &Engine) -> Vec<Writer> {
     engine
         .list_where(|config| !config.mounts.is_empty())
         .iter()

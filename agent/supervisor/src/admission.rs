@@ -52,7 +52,7 @@ impl Slots {
 
 /// The queue of one batch of tasks. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(super) struct Admission {
+pub(crate) struct Admission {
     cores: usize,
     /// Slots that are given in order of arrival.
     in_order: Arc<Slots>,

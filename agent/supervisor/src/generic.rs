@@ -4,7 +4,7 @@ use agent_engine::cdi;
 use proto::v1::{Device, Devices, GenericResource, TaskOptions};
 
 /// `DOCKER_RESOURCE_GPU=GPU-1,GPU-2`, or how many they are. Images know the variables from Swarm.
-pub(super) fn variables(given: &[GenericResource]) -> impl Iterator<Item = String> + '_ {
+pub(crate) fn variables(given: &[GenericResource]) -> impl Iterator<Item = String> + '_ {
     given.iter().map(|GenericResource { kind, count, names }| {
         let value = if names.is_empty() { count.to_string() } else { names.join(",") };
         format!("DOCKER_RESOURCE_{}={value}", kind.to_uppercase())
@@ -12,7 +12,7 @@ pub(super) fn variables(given: &[GenericResource]) -> impl Iterator<Item = Strin
 }
 
 /// Adds the units that are devices: those that are named by a path, or as their vendor names them.
-pub(super) fn add_devices(options: &mut TaskOptions, given: &[GenericResource]) {
+pub(crate) fn add_devices(options: &mut TaskOptions, given: &[GenericResource]) {
     let names = given.iter().flat_map(|resource| &resource.names);
     let (paths, others): (Vec<_>, Vec<_>) = names.partition(|name| name.starts_with("/dev/"));
     let vendors = others.into_iter().filter(|name| name.parse::<cdi::Name>().is_ok()).cloned();
