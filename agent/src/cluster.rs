@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use agent_api::Api;
 use agent_distribution::peer::share::Share;
 use agent_distribution::peer::{Channels, Neighbours};
 use agent_distribution::registry::Registry;
@@ -24,7 +25,6 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::api::{self, Api};
 use crate::config::Config;
 use crate::daemon::Failure;
 use crate::duties::Duties;
@@ -78,7 +78,7 @@ impl Cluster {
         let images = self.api.engine.images();
         let channels = Channels::new(current.clone());
         let registry = Registry::new(images.clone(), Arc::clone(&channels), self.stop.clone());
-        let mut services = registry.add_to(api::services(&self.api));
+        let mut services = registry.add_to(agent_api::services(&self.api));
         if let Some(sharing) = self.config.sharing() {
             self.neighbours.join(current.clone());
             let share = Share::new(images.clone(), channels, sharing.streams, sharing.rate);

@@ -11,6 +11,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use agent_api::Api;
 use agent_cluster_volumes::ClusterVolumes;
 use agent_distribution::fetch::Fetcher;
 use agent_distribution::hello::{self, HelloError};
@@ -40,7 +41,6 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::api::{self, Api};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::docker::{self, DockerSockets};
@@ -289,7 +289,7 @@ async fn serve(
     parts.spawn(done(docker.serve(engine.clone(), api.builder.clone(), stop.clone())));
     let unix_stop = stop.clone();
     // Only here: no caller over TLS takes a node out of its cluster.
-    let services = v1::local_cluster_server::service(swarm).add_to(api::services(&api));
+    let services = v1::local_cluster_server::service(swarm).add_to(agent_api::services(&api));
     parts.spawn(async move { Ok(server::serve_unix(listener, services, unix_stop).await?) });
     info!(socket = %socket.display(), version = env!("CARGO_PKG_VERSION"), "ready");
     systemd::ready();

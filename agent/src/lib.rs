@@ -24,7 +24,6 @@
 //! | [`oci`] | the command line of an OCI runtime, another program but for its file |
 #![forbid(unsafe_code)]
 
-pub mod api;
 pub mod cluster;
 pub mod config;
 pub mod daemon;

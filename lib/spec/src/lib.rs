@@ -15,7 +15,7 @@
 //!    `agent/docker/src/swarm/spec/` and `ctl/src/cmd/import/service.rs`.
 //! 5. Its views, which the compiler asks for: `agent/docker/src/container/host_config.rs` for containers and
 //!    `ctl/client/src/view/options.rs` for services. What Swarm's model lacks appears in a label by itself.
-//! 6. If it gives access to the host: a rule in `controller/api/src/host_access.rs` and in `agent/src/api/reach.rs`.
+//! 6. If it gives access to the host: a rule in `controller/api/src/host_access.rs` and in `agent/api/src/reach.rs`.
 //! 7. A row in `tests/cluster/options.rs`, which follows it from each entrance to each view and into the kernel.
 #![forbid(unsafe_code)]
 

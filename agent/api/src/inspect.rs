@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::Api;
 
-pub(super) async fn inspect(
+pub(crate) async fn inspect(
     api: &Api,
     request: &v1::InspectContainerRequest,
 ) -> Result<v1::InspectContainerResponse, Status> {
@@ -98,7 +98,7 @@ fn moment(ms: u64) -> Option<String> {
     Some(jiff::Timestamp::from_millisecond(ms).ok()?.to_string())
 }
 
-pub(super) async fn top(
+pub(crate) async fn top(
     api: &Api,
     request: &v1::TopContainerRequest,
 ) -> Result<v1::TopContainerResponse, Status> {

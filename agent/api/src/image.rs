@@ -27,24 +27,24 @@ mod usage;
 const KEYS: [&str; 7] = ["before", "dangling", "label", "label!", "reference", "since", "until"];
 
 /// A reference to one tag, or with `all` to a repository, whose every tag is meant.
-pub(super) fn reference_or_repository(text: &str, all: bool) -> Result<Reference, Status> {
+pub(crate) fn reference_or_repository(text: &str, all: bool) -> Result<Reference, Status> {
     if all && !Reference::is_repository(text) {
         return Err(error::invalid_field("image", "a tag or digest cannot be combined with --all-tags"));
     }
     reference(text)
 }
 
-pub(super) fn reference(text: &str) -> Result<Reference, Status> {
+pub(crate) fn reference(text: &str) -> Result<Reference, Status> {
     text.parse().map_err(|fault| error::invalid_field("image", fault))
 }
 
 /// A platform; `None` when none is asked for.
-pub(super) fn platform(text: &str) -> Result<Option<Platform>, Status> {
+pub(crate) fn platform(text: &str) -> Result<Option<Platform>, Status> {
     let parsed = (!text.is_empty()).then(|| text.parse::<Platform>()).transpose();
     parsed.map_err(|fault| error::invalid_field("platform", fault))
 }
 
-pub(super) fn pull(
+pub(crate) fn pull(
     api: &Api,
     request: &v1::PullImageRequest,
 ) -> Result<Responses<v1::PullImageResponse>, Status> {
@@ -133,7 +133,7 @@ const PLATFORMS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3)
 
 /// What an image's name stands for in its registry. That no registry says so is an answer, not an error: the node may
 /// have the image, or another node.
-pub(super) async fn resolve(
+pub(crate) async fn resolve(
     api: &Api,
     request: &v1::ResolveImageRequest,
 ) -> Result<v1::ResolveImageResponse, Status> {
@@ -179,7 +179,7 @@ pub(super) async fn resolve(
     })
 }
 
-pub(super) async fn list(
+pub(crate) async fn list(
     api: &Api,
     request: v1::ListImagesRequest,
 ) -> Result<v1::ListImagesResponse, Status> {

@@ -8,7 +8,7 @@ use proto::v1::builds_server::Builds;
 use proto::{Reply, v1};
 use tonic::Request;
 
-use crate::api::{Api, traced};
+use crate::{Api, traced};
 
 #[tonic::async_trait]
 impl Builds for Api {

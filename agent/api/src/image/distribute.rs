@@ -16,7 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::{Instrument as _, info};
 
-use crate::api::Api;
+use crate::Api;
 
 /// Pieces of a blob that wait for the disk.
 const PIECES: usize = 4;

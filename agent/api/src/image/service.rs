@@ -8,7 +8,7 @@ use serde_json::json;
 use tonic::{Request, Status};
 
 use super::{archive, distribute, filter, image, platform, reference, usage};
-use crate::api::{Api, traced};
+use crate::{Api, traced};
 
 #[tonic::async_trait]
 impl Images for Api {

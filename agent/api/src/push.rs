@@ -47,7 +47,7 @@ impl Registries for Api {
 }
 
 /// The credentials that came with a request, which must be for the image's own registry.
-pub(super) fn login(
+pub(crate) fn login(
     auth: Option<&v1::RegistryAuth>,
     image: &Reference,
 ) -> Result<Option<Credentials>, Status> {

@@ -4,7 +4,7 @@ use agent_node::error;
 use proto::v1;
 use tonic::Status;
 
-use crate::api::Api;
+use crate::Api;
 
 pub(super) async fn of(api: &Api) -> Result<v1::DiskUsageResponse, Status> {
     let usage = api.engine.disk_usage().await.map_err(|fault| error::engine(&fault))?;

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::Api;
 
-pub(super) fn read(
+pub(crate) fn read(
     api: &Api,
     request: &v1::ContainerLogsRequest,
 ) -> Result<Responses<v1::ContainerLogsResponse>, Status> {
@@ -33,7 +33,7 @@ pub(super) fn read(
     Ok(Box::pin(entries.map(move |entry| Ok(answer(entry)))))
 }
 
-pub(super) fn line(mut entry: LogEntry, attributes: HashMap<String, String>) -> v1::LogLine {
+pub(crate) fn line(mut entry: LogEntry, attributes: HashMap<String, String>) -> v1::LogLine {
     let partial = entry.data.pop_if(|last| *last == b'\n').is_none();
     v1::LogLine { time_ns: entry.time_ns, stderr: entry.stderr, data: entry.data, partial, attributes }
 }

@@ -22,7 +22,7 @@ const PIECE: usize = 32 * 1024;
 const FRAME_HEAD: usize = 8;
 
 /// Where output goes, and how it is said there.
-pub(super) struct Output<T> {
+pub(crate) struct Output<T> {
     pub(super) to: mpsc::Sender<Result<T, Status>>,
     /// Of some bytes, and whether they are of the error output.
     pub(super) say: fn(Vec<u8>, bool) -> T,
@@ -41,19 +41,19 @@ fn said(data: Vec<u8>, stderr: bool) -> v1::AttachContainerResponse {
 
 /// Whether a request came over the agent's own socket: a connection that breaks off there is a client that was ended. One from
 /// elsewhere may come back.
-pub(super) fn is_local<T>(request: &Request<T>) -> bool {
+pub(crate) fn is_local<T>(request: &Request<T>) -> bool {
     request.extensions().get::<UdsConnectInfo>().is_some()
 }
 
 /// Ends an input whose client is gone. The program may have more to say, so whoever waits for its output goes on.
-pub(super) async fn leave(input: Option<WriteHalf<Attachment>>) {
+pub(crate) async fn leave(input: Option<WriteHalf<Attachment>>) {
     if let Some(mut input) = input {
         let _ = input.shutdown().await;
         std::future::pending::<()>().await;
     }
 }
 
-pub(super) async fn attach(
+pub(crate) async fn attach(
     api: &Api,
     mut requests: Streaming<v1::AttachContainerRequest>,
     is_local: bool,
@@ -107,7 +107,7 @@ pub(super) async fn attach(
 }
 
 /// Passes output on until its end.
-pub(super) async fn output_down<T>(from: ReadHalf<Attachment>, raw: bool, output: &Output<T>) {
+pub(crate) async fn output_down<T>(from: ReadHalf<Attachment>, raw: bool, output: &Output<T>) {
     let result = if raw { copy_raw(from, output).await } else { copy_frames(from, output).await };
     if let Err(fault) = result {
         let status = Status::internal(format!("the container's output was interrupted: {fault}"));

@@ -55,7 +55,7 @@ fn stop_options(signal: &str, seconds: Option<u32>, wait_forever: bool) -> Resul
     Ok(StopOptions { signal, grace: if wait_forever { Some(Duration::MAX) } else { grace } })
 }
 
-pub(super) async fn kill(
+pub(crate) async fn kill(
     api: &Api,
     request: &v1::KillContainerRequest,
 ) -> Result<v1::KillContainerResponse, Status> {
@@ -64,7 +64,7 @@ pub(super) async fn kill(
     Ok(v1::KillContainerResponse {})
 }
 
-pub(super) async fn stop(
+pub(crate) async fn stop(
     api: &Api,
     request: &v1::StopContainerRequest,
 ) -> Result<v1::StopContainerResponse, Status> {
@@ -77,7 +77,7 @@ pub(super) async fn stop(
     Ok(v1::StopContainerResponse {})
 }
 
-pub(super) async fn restart(
+pub(crate) async fn restart(
     api: &Api,
     request: &v1::RestartContainerRequest,
 ) -> Result<v1::RestartContainerResponse, Status> {
@@ -89,7 +89,7 @@ pub(super) async fn restart(
     Ok(v1::RestartContainerResponse {})
 }
 
-pub(super) async fn pause(
+pub(crate) async fn pause(
     api: &Api,
     request: &v1::PauseContainerRequest,
 ) -> Result<v1::PauseContainerResponse, Status> {
@@ -97,7 +97,7 @@ pub(super) async fn pause(
     Ok(v1::PauseContainerResponse {})
 }
 
-pub(super) async fn unpause(
+pub(crate) async fn unpause(
     api: &Api,
     request: &v1::UnpauseContainerRequest,
 ) -> Result<v1::UnpauseContainerResponse, Status> {
@@ -105,7 +105,7 @@ pub(super) async fn unpause(
     Ok(v1::UnpauseContainerResponse {})
 }
 
-pub(super) async fn rename(
+pub(crate) async fn rename(
     api: &Api,
     request: &v1::RenameContainerRequest,
 ) -> Result<v1::RenameContainerResponse, Status> {
@@ -115,7 +115,7 @@ pub(super) async fn rename(
     Ok(v1::RenameContainerResponse {})
 }
 
-pub(super) async fn update(
+pub(crate) async fn update(
     api: &Api,
     request: v1::UpdateContainerRequest,
 ) -> Result<v1::UpdateContainerResponse, Status> {
@@ -142,7 +142,7 @@ pub(super) async fn update(
     Ok(v1::UpdateContainerResponse {})
 }
 
-pub(super) async fn remove(
+pub(crate) async fn remove(
     api: &Api,
     request: &v1::RemoveContainerRequest,
 ) -> Result<v1::RemoveContainerResponse, Status> {
@@ -163,7 +163,7 @@ pub(super) async fn remove(
     Ok(v1::RemoveContainerResponse {})
 }
 
-pub(super) async fn prune(
+pub(crate) async fn prune(
     api: &Api,
     request: v1::PruneContainersRequest,
 ) -> Result<v1::PruneContainersResponse, Status> {

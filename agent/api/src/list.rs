@@ -21,7 +21,7 @@ const STATES: [&str; 7] = ["created", "dead", "exited", "paused", "removing", "r
 /// A moment in the order of containers.
 type Made = (u64, String);
 
-pub(super) async fn list(
+pub(crate) async fn list(
     api: &Api,
     request: v1::ListContainersRequest,
 ) -> Result<v1::ListContainersResponse, Status> {

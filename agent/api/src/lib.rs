@@ -1,6 +1,7 @@
 //! The gRPC service `NodeControl` and those beside it: what this agent does on its own host. One
 //! resource per file; here requests are only handed on, each within the trace of
 //! its caller. Who may call is decided by [`agent_identity::server`], before.
+#![forbid(unsafe_code)]
 
 mod attach;
 mod container;

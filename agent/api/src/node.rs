@@ -5,7 +5,7 @@ use proto::v1;
 
 use super::Api;
 
-pub(super) fn get(api: &Api) -> v1::GetNodeResponse {
+pub(crate) fn get(api: &Api) -> v1::GetNodeResponse {
     let containers = api.engine.list();
     let running = containers.iter().filter(|container| container.state.is_alive()).count();
     let link = api.link.borrow().clone();
@@ -28,7 +28,7 @@ fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-pub(super) fn shutdown(api: &Api, request: v1::ShutdownRequest) -> v1::ShutdownResponse {
+pub(crate) fn shutdown(api: &Api, request: v1::ShutdownRequest) -> v1::ShutdownResponse {
     api.shutdown.request("shutdown requested through the API", request.stop_containers);
     v1::ShutdownResponse {}
 }

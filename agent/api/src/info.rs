@@ -40,7 +40,7 @@ fn confinement(host: &Host, no_new_privileges: bool) -> Vec<String> {
     std::iter::once(users).chain(CONFINEMENT).map(str::to_owned).chain(more.into_iter().flatten()).collect()
 }
 
-pub(super) async fn get(api: &Api) -> Result<v1::GetInfoResponse, Status> {
+pub(crate) async fn get(api: &Api) -> Result<v1::GetInfoResponse, Status> {
     let engine = &api.engine;
     let config = engine.config().clone();
     let directories = config.cdi_dirs.clone();

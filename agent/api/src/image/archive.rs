@@ -13,7 +13,7 @@ use tracing::Instrument;
 
 use super::platform;
 use super::service::optional;
-use crate::api::{Api, STREAM_QUEUE};
+use crate::{Api, STREAM_QUEUE};
 
 /// Pieces of an archive that wait for the disk.
 const PIECES: usize = 4;

@@ -12,7 +12,7 @@ const MAX_FILTERS: usize = 256;
 
 /// Conditions whose keys are known.
 #[derive(Debug, Default)]
-pub(super) struct Filters {
+pub(crate) struct Filters {
     values: BTreeMap<String, Vec<String>>,
 }
 

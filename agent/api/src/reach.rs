@@ -13,7 +13,7 @@ const CONTAINERS_ONLY: &str = "roadstead-containers-only";
 
 /// See the module.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reach {
+pub(crate) struct Reach {
     is_limited: bool,
 }
 

@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::Api;
 
-pub(super) async fn one(
+pub(crate) async fn one(
     api: &Api,
     request: &v1::ContainerUsageRequest,
 ) -> Result<v1::ContainerUsageResponse, Status> {
@@ -18,7 +18,7 @@ pub(super) async fn one(
     Ok(told(&container, Some(usage)))
 }
 
-pub(super) async fn list(
+pub(crate) async fn list(
     api: &Api,
     request: &v1::ListContainerUsageRequest,
 ) -> Result<v1::ListContainerUsageResponse, Status> {

@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::{Api, image};
 
-pub(super) async fn create(
+pub(crate) async fn create(
     api: &Api,
     request: v1::CreateContainerRequest,
 ) -> Result<v1::CreateContainerResponse, Status> {
@@ -77,7 +77,7 @@ async fn obtain(
     obtained.map_err(|fault| error::pull(&fault))
 }
 
-pub(super) async fn start(
+pub(crate) async fn start(
     api: &Api,
     request: &v1::StartContainerRequest,
 ) -> Result<v1::StartContainerResponse, Status> {
@@ -93,7 +93,7 @@ pub(super) async fn start(
     Ok(v1::StartContainerResponse {})
 }
 
-pub(super) async fn wait(
+pub(crate) async fn wait(
     api: &Api,
     request: &v1::WaitContainerRequest,
 ) -> Result<v1::WaitContainerResponse, Status> {
