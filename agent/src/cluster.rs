@@ -26,8 +26,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::config::Config;
-use crate::daemon::Failure;
 use crate::duties::Duties;
+use crate::failure::Failure;
 use crate::session::backoff::Backoff;
 use crate::session::{Node, Session};
 

@@ -1,10 +1,11 @@
 //! The agent's command line. Parsing only: whether the host can do what is
 //! asked is [`crate::preflight`]'s business.
 
+pub(crate) mod docker_socket;
 mod generic;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -13,19 +14,17 @@ use agent_engine::ImageGc;
 use agent_engine::image::{RegistrySettings, SettingsError};
 use agent_engine::network::overlay::DATA_PORT;
 use agent_identity::JoinToken;
+use agent_membership::parts::DEFAULT_LISTEN;
 use agent_monitoring::prometheus;
 use agent_routes::{floating, router};
 use clap::Parser;
 use proto::v1::GenericResource;
 
+use self::docker_socket::DockerSocket;
 use self::generic::Stock;
-use crate::docker::DockerSocket;
 
 /// The file of registries when none is named.
 const REGISTRIES: &str = "/etc/roadstead/registries.toml";
-
-/// The address of the node's API when none is named.
-pub(crate) const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 7444);
 
 /// Run containers on this host, standalone or as a node of a cluster.
 #[derive(Debug, Clone, Parser)]
@@ -204,6 +203,23 @@ pub struct Config {
 }
 
 impl Config {
+    /// The flags for joining and leaving a cluster.
+    pub fn membership(&self) -> agent_membership::Options {
+        agent_membership::Options {
+            data_dir: self.data_dir.clone(),
+            run_dir: self.run_dir.clone(),
+            listen: self.listen,
+            advertise: self.advertise.clone(),
+            data_address: self.data_address,
+            data_port: self.data_port,
+            bridge: self.bridge.clone(),
+            join: self.join.clone(),
+            token: self.token.clone(),
+            controller_user: self.controller_user.clone(),
+            controller_args: self.controller_args.clone(),
+        }
+    }
+
     /// The flags that the overlay network needs.
     pub fn overlay(&self) -> agent_overlay::Options {
         agent_overlay::Options {

@@ -14,14 +14,15 @@ use std::sync::Arc;
 use agent_api::Api;
 use agent_cluster_volumes::ClusterVolumes;
 use agent_distribution::fetch::Fetcher;
-use agent_distribution::hello::{self, HelloError};
+use agent_distribution::hello;
 use agent_distribution::peer::copies;
-use agent_engine::image::SettingsError;
 use agent_engine::network::host_network;
-use agent_engine::{Engine, EngineConfig, EngineError};
-use agent_identity::server::{self, ServerError};
-use agent_identity::store::{Store, StoreError};
-use agent_identity::{Identity, JoinError};
+use agent_engine::{Engine, EngineConfig};
+use agent_identity::Identity;
+use agent_identity::server;
+use agent_identity::store::Store;
+use agent_membership::controller::Controller;
+use agent_membership::{Files, Swarm};
 use agent_monitoring::prometheus;
 use agent_monitoring::usage::Sampler;
 use agent_node::error::describe;
@@ -44,66 +45,10 @@ use tracing::{info, warn};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::docker::{self, DockerSockets};
-use crate::preflight::{self, Obstacle};
+use crate::failure::Failure;
+use crate::membership::ClusterFeatures;
+use crate::preflight;
 use crate::session::Node;
-use crate::swarm::controller::Controller;
-use crate::swarm::{Files, Swarm};
-
-/// Why the agent ended, other than by being told to.
-#[derive(Debug, thiserror::Error)]
-pub enum Failure {
-    /// The host is not fit.
-    #[error(transparent)]
-    Obstacle(#[from] Obstacle),
-    /// The node's identity is unreadable or cannot be kept.
-    #[error(transparent)]
-    Identity(#[from] StoreError),
-    /// `--join` without `--token`, before the node has joined.
-    #[error("this node has not joined a cluster yet: --join needs --token; get one with `ctl cluster token`")]
-    NoToken,
-    /// The cluster does not want this node, or is not the token's.
-    #[error(transparent)]
-    Join(#[from] JoinError),
-    /// The engine cannot run.
-    #[error("{}", describe(.0))]
-    Engine(#[from] EngineError),
-    /// The file of registries.
-    #[error(transparent)]
-    Registries(#[from] SettingsError),
-    /// The embedded image.
-    #[error(transparent)]
-    Hello(#[from] HelloError),
-    /// The Node API.
-    #[error(transparent)]
-    Server(#[from] ServerError),
-    /// The address of `--metrics` is taken, or not this host's.
-    #[error("cannot listen on {0}: {1}; choose another address with --metrics")]
-    Metrics(SocketAddr, #[source] std::io::Error),
-    /// The controller does not accept `--controller-arg`.
-    #[error("cannot use --controller-arg: {0}; see `controller --help`")]
-    ControllerOptions(String),
-    /// Something the operating system refused.
-    #[error("{0}: {1}")]
-    System(&'static str, #[source] std::io::Error),
-}
-
-impl Failure {
-    /// The process's exit code; see `main.rs` for the list.
-    pub fn exit_code(&self) -> u8 {
-        match self {
-            Self::Obstacle(obstacle) => obstacle.exit_code(),
-            Self::Identity(_) => 16,
-            Self::NoToken | Self::Registries(_) | Self::ControllerOptions(_) => 2,
-            Self::Metrics(..) => 15,
-            Self::Join(_) => 17,
-            // Like a kernel without overlayfs.
-            Self::Engine(EngineError::DataDirectory { .. }) => 11,
-            Self::Engine(_) | Self::Hello(_) => 18,
-            Self::Server(_) => 19,
-            Self::System(..) => 1,
-        }
-    }
-}
 
 /// Runs the agent until it is told to end.
 ///
@@ -118,16 +63,19 @@ pub async fn run(config: Config) -> Result<(), Failure> {
 }
 
 async fn until_told(mut config: Config) -> Result<(), Failure> {
-    let files = Files::new(&config);
-    files.drop_stale_join(&mut config);
+    let files = Files::new(&config.membership());
+    if files.has_left(config.token.as_ref()) {
+        config.join = None;
+        config.token = None;
+    }
     files.follow_host().await;
     let store = Store::new(&config.data_dir);
     let in_cluster = config.join.is_some() || store.exists();
     // Held until the last container has ended, where those are to end.
     let preflight::Held { locks: _locks, listener } =
-        preflight::check(&files.with_saved_listen(&config), in_cluster)?;
+        preflight::check(&config, in_cluster.then(|| files.saved_listen().unwrap_or(config.listen)))?;
     let identity = known_identity(&config, &store)?;
-    Controller::new(&config).check_options().await.map_err(Failure::ControllerOptions)?;
+    Controller::new(&config.membership()).check_options().await.map_err(Failure::ControllerOptions)?;
     let listen = |address| {
         let listener = host_network::listen(address).and_then(TcpListener::from_std);
         listener.map_err(|error| Failure::Metrics(address, error))
@@ -165,7 +113,7 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
         engine.shutdown(stopping).await?;
     }
     if stopping {
-        Controller::new(&config).stop().await;
+        Controller::new(&config.membership()).stop().await;
     }
     info!("ended{}", if stopping { ", with all containers" } else { "; containers keep running" });
     served
@@ -283,8 +231,19 @@ async fn serve(
         controller_port: None,
         stop: stop.clone(),
     };
-    let (swarm, membership) = Swarm::open(cluster, identity, nodes).await;
-    parts.spawn(membership);
+    let (features, outcome) = ClusterFeatures::new(cluster.clone());
+    parts.spawn(outcome);
+    let member = agent_membership::Parts {
+        options: config.membership(),
+        name: cluster.node.name,
+        socket: socket.clone(),
+        store: cluster.store,
+        link: cluster.link,
+        features: Arc::new(features),
+        stop: stop.clone(),
+    };
+    let (swarm, membership) = Swarm::open(member, identity, nodes).await;
+    parts.spawn(done(membership));
     let docker = DockerSockets::open(config, swarm.clone())?;
     parts.spawn(done(docker.serve(engine.clone(), api.builder.clone(), stop.clone())));
     let unix_stop = stop.clone();

@@ -14,7 +14,8 @@ use tokio::net::UnixStream;
 use tonic::transport::Endpoint;
 
 use crate::config::Config;
-use crate::daemon::{Failure, engine_config};
+use crate::daemon::engine_config;
+use crate::failure::Failure;
 use crate::preflight::{self, Obstacle};
 
 /// Between two looks whether the agent has ended.
@@ -31,7 +32,7 @@ pub async fn run(config: &Config) -> Result<(), Failure> {
     let begun = Instant::now();
     let mut is_told = false;
     let _held = loop {
-        match preflight::check(config, false) {
+        match preflight::check(config, None) {
             Ok(held) => break held,
             // Until its last container has ended.
             Err(Obstacle::InUse { .. }) if is_told || begun.elapsed() < TIMEOUT => {}

@@ -31,9 +31,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use agent::config::{Command, Config};
-use agent::daemon::{self, Failure};
+use agent::failure::Failure;
 use agent::preflight::Obstacle;
-use agent::{halt, rootless};
+use agent::{daemon, halt, rootless};
 use agent_node::{error, telemetry};
 use agent_routes::router;
 use anyhow::Context;
@@ -108,7 +108,7 @@ fn run(mut config: Config, matches: &ArgMatches) -> anyhow::Result<()> {
             Some(Command::Shutdown) => {
                 let halted = halt::run(&config).await;
                 router::stop(&config.run_dir).await;
-                agent::swarm::controller::Controller::new(&config).stop().await;
+                agent_membership::controller::Controller::new(&config.membership()).stop().await;
                 halted
             }
             _ => daemon::run(config).await,

@@ -88,7 +88,7 @@ pub struct Held {
 ///
 /// # Errors
 /// The first obstacle.
-pub fn check(config: &Config, listen: bool) -> Result<Held, Obstacle> {
+pub fn check(config: &Config, listen: Option<SocketAddr>) -> Result<Held, Obstacle> {
     check_overlay()?;
     if !agent_engine::is_rootless() {
         check_cgroups()?;
@@ -96,7 +96,7 @@ pub fn check(config: &Config, listen: bool) -> Result<Held, Obstacle> {
             return Err(Obstacle::RootlessData(config.data_dir.clone()));
         }
     }
-    let listener = listen.then(|| bind(config.listen)).transpose()?;
+    let listener = listen.map(bind).transpose()?;
     let locks = [
         take(&config.data_dir, "data directory", "--data-dir")?,
         take(&config.run_dir, "run directory", "--run-dir")?,

@@ -53,7 +53,9 @@ pub fn set_defaults(config: &mut Config, given: &ArgMatches) -> Result<(), Error
         config.run_dir = user_dirs::run().ok_or_else(homeless)?;
     }
     if config.docker_sockets.is_empty() {
-        config.docker_sockets.extend(user_dirs::docker_socket().map(crate::docker::DockerSocket::optional));
+        config
+            .docker_sockets
+            .extend(user_dirs::docker_socket().map(crate::config::docker_socket::DockerSocket::optional));
     }
     let first_port = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap_or_default();
     if is_default("http")

@@ -3,8 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use agent_membership::addresses;
+
 use super::Node;
-use crate::swarm::addresses;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 

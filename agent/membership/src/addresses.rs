@@ -7,7 +7,8 @@ use agent_engine::network::host_address::{self, HostAddress};
 use proto::v1::NodeOptions;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, DEFAULT_LISTEN};
+use super::parts::DEFAULT_LISTEN;
+use crate::Options;
 
 const CONTROLLER_PORT: u16 = 7443;
 const SWARM_CONTROLLER_PORT: u16 = 2377;
@@ -20,30 +21,30 @@ const CONTAINER_INTERFACES: [&str; 6] = ["rn-", "rs", "rv", "roadstead", "docker
 
 /// Chosen once, and changed when the host's address does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Addresses {
+pub struct Addresses {
     /// Where the controller listens while this node is a manager.
-    pub(super) listen: SocketAddr,
+    pub listen: SocketAddr,
     /// `host:port` at which others reach it.
     pub(super) advertise: String,
     /// `None` on a node that joined with `--join`: its command line has them.
-    pub(super) node: Option<NodeAddresses>,
+    pub node: Option<NodeAddresses>,
     /// The interfaces on which this host has had these addresses. It never has the address of a NAT.
     #[serde(default)]
     pub(super) interfaces: BTreeMap<IpAddr, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct NodeAddresses {
-    pub(super) listen: SocketAddr,
-    pub(super) advertise: String,
-    pub(super) data_address: Option<IpAddr>,
+pub struct NodeAddresses {
+    pub listen: SocketAddr,
+    pub advertise: String,
+    pub data_address: Option<IpAddr>,
 }
 
 impl Addresses {
     /// Completes what was asked for. `routed` is this host's address on the route to the cluster, or on its default route.
     pub(super) fn choose(
         asked: &NodeOptions,
-        config: &Config,
+        options: &Options,
         host: &[HostAddress],
         routed: Option<IpAddr>,
     ) -> Result<Self, String> {
@@ -57,19 +58,19 @@ impl Addresses {
         }
         let listen_ip = listen_ip.filter(|address| !address.is_unspecified());
         let of_agent =
-            config.advertise.as_ref().and_then(|text| text.parse().ok()).map(|at: SocketAddr| at.ip());
+            options.advertise.as_ref().and_then(|text| text.parse().ok()).map(|at: SocketAddr| at.ip());
         let advertise_ip = match advertise_ip.or(listen_ip).or(of_agent).or(routed) {
             Some(address) => address,
-            None => only_address(host, &config.bridge)?,
+            None => only_address(host, &options.bridge)?,
         };
         let listen_ip = listen_ip.unwrap_or(unspecified(advertise_ip));
         let listen = SocketAddr::new(listen_ip, listen_port.unwrap_or(default_port(asked)));
-        let node_listen = match config.listen {
+        let node_listen = match options.listen {
             DEFAULT_LISTEN if asked.swarm_ports => SocketAddr::new(listen_ip, SWARM_NODE_PORT),
             DEFAULT_LISTEN => SocketAddr::new(listen_ip, DEFAULT_LISTEN.port()),
             chosen => chosen,
         };
-        let node_advertise = match config.listen.ip().is_unspecified() {
+        let node_advertise = match options.listen.ip().is_unspecified() {
             true => SocketAddr::new(advertise_ip, node_listen.port()),
             false => node_listen,
         };
@@ -79,8 +80,8 @@ impl Addresses {
             advertise: SocketAddr::new(advertise_ip, advertise_port.unwrap_or(listen.port())).to_string(),
             node: Some(NodeAddresses {
                 listen: node_listen,
-                advertise: config.advertise.clone().unwrap_or_else(|| node_advertise.to_string()),
-                data_address: data_ip.or(config.data_address),
+                advertise: options.advertise.clone().unwrap_or_else(|| node_advertise.to_string()),
+                data_address: data_ip.or(options.data_address),
             }),
         })
     }
@@ -177,7 +178,7 @@ fn parse(what: &str, text: &str, host: &[HostAddress]) -> Result<(Option<IpAddr>
 }
 
 /// `host:port` of a controller to join through.
-pub(super) fn remote(text: &str, asked: &NodeOptions) -> Result<String, String> {
+pub(crate) fn remote(text: &str, asked: &NodeOptions) -> Result<String, String> {
     let parts = split(text).filter(|(host, _)| (1..=253).contains(&host.len()));
     let (host, port) =
         parts.ok_or_else(|| format!("invalid manager address {text:.100?}: expected HOST:PORT"))?;
@@ -186,7 +187,7 @@ pub(super) fn remote(text: &str, asked: &NodeOptions) -> Result<String, String> 
 }
 
 /// The address from which this host would reach another, or the internet.
-pub(crate) fn routed(to: Option<IpAddr>) -> Option<IpAddr> {
+pub fn routed(to: Option<IpAddr>) -> Option<IpAddr> {
     let to = to.unwrap_or(ANYWHERE);
     let socket = UdpSocket::bind((unspecified(to), 0)).ok()?;
     socket.connect((to, SWARM_CONTROLLER_PORT)).ok()?;
@@ -194,7 +195,7 @@ pub(crate) fn routed(to: Option<IpAddr>) -> Option<IpAddr> {
 }
 
 /// The address at which other hosts probably reach this one.
-pub(crate) async fn outward() -> Option<IpAddr> {
+pub async fn outward() -> Option<IpAddr> {
     match routed(None) {
         Some(address) => Some(address),
         None => only_address(&host_address::all().await.ok()?, "").ok(),
@@ -221,7 +222,6 @@ fn only_address(host: &[HostAddress], bridge: &str) -> Result<IpAddr, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
 
     use super::*;
 
@@ -238,7 +238,7 @@ mod tests {
             swarm_ports: true,
             ..NodeOptions::default()
         };
-        match Addresses::choose(&asked, &Config::parse_from(["agent"]), &host, None) {
+        match Addresses::choose(&asked, &Options::default(), &host, None) {
             Ok(found) => format!("{} {} {}", found.listen, found.advertise, found.node.unwrap().advertise),
             Err(why) => why,
         }

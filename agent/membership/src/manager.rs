@@ -120,16 +120,16 @@ impl Shared {
             "root": bundle.join("root.pem").to_string_lossy(),
             "cert": bundle.join("cert.pem").to_string_lossy(),
             "key": bundle.join("key.pem").to_string_lossy(),
-            "agent": self.parts.config.agent_socket().to_string_lossy(),
+            "agent": self.parts.socket.to_string_lossy(),
         });
         let contexts = json!({ "current": "local", "contexts": { "local": local } });
-        store::write(&self.parts.config.run_dir.join(CTL_CONTEXT), contexts.to_string().as_bytes())
+        store::write(&self.parts.options.run_dir.join(CTL_CONTEXT), contexts.to_string().as_bytes())
             .map_err(failed)
     }
 
     pub(super) async fn erase_controller(&self) -> Result<(), Status> {
         // Only a manager has one.
-        let _ = std::fs::remove_file(self.parts.config.run_dir.join(CTL_CONTEXT));
+        let _ = std::fs::remove_file(self.parts.options.run_dir.join(CTL_CONTEXT));
         self.controller
             .erase()
             .await

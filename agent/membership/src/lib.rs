@@ -7,6 +7,7 @@
 //! <data>/swarm/unfinished       an init, join or leave is under way; an agent that finds this at its start leaves
 //! <data>/swarm/left             --join and --token are ignored until the token is another one
 //! ```
+#![forbid(unsafe_code)]
 
 pub mod addresses;
 pub mod controller;
@@ -15,25 +16,22 @@ mod files;
 mod follow;
 mod leave;
 mod manager;
+pub mod parts;
 mod service;
 
 use std::net::TcpListener;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use agent_identity::Identity;
-use agent_overlay::attach::Membership;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use self::addresses::Addresses;
 use self::controller::Controller;
-use crate::cluster::Cluster;
-use crate::daemon::Failure;
 
 pub use self::files::Files;
+pub use self::parts::{Features, Options, Parts};
 
 /// The membership. Cheap to clone; all clones are one.
 #[derive(Debug, Clone)]
@@ -41,17 +39,13 @@ pub struct Swarm(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// What runs while the node is in a cluster, with the options of the command line.
-    parts: Cluster,
+    parts: Parts,
     files: Files,
     controller: Controller,
     /// Held for the whole of each change.
     running: tokio::sync::Mutex<Option<Running>>,
     /// Why this manager has no controller, if it has none.
     problem: Mutex<String>,
-    /// The engine gives its requests for addresses to the first who asks, so one listener outlives all memberships.
-    addresses_for_containers: Once,
-    failed: mpsc::Sender<Failure>,
 }
 
 /// The session and what goes with it.
@@ -62,22 +56,18 @@ struct Running {
 }
 
 impl Swarm {
-    /// Resumes the membership that the data directory or the command line has. The future keeps it up until the agent ends,
-    /// and fails when the agent cannot go on.
+    /// Resumes the membership that the data directory or the command line has. The future keeps it up until the agent ends.
     pub async fn open(
-        parts: Cluster,
+        parts: Parts,
         known: Option<Identity>,
         listener: Option<TcpListener>,
-    ) -> (Self, impl Future<Output = Result<(), Failure>>) {
-        let (failed, failures) = mpsc::channel(1);
+    ) -> (Self, impl Future<Output = ()>) {
         let swarm = Self(Arc::new(Shared {
-            files: Files::new(&parts.config),
-            controller: Controller::new(&parts.config),
+            files: Files::new(&parts.options),
+            controller: Controller::new(&parts.options),
             parts,
             running: tokio::sync::Mutex::default(),
             problem: Mutex::default(),
-            addresses_for_containers: Once::new(),
-            failed,
         }));
         let shared = &swarm.0;
         if shared.files.is_unfinished() {
@@ -85,15 +75,14 @@ impl Swarm {
             if let Err(status) = shared.erase().await {
                 warn!(error = status.message(), "cannot leave the cluster");
             }
-        } else if known.is_some() || shared.parts.config.join.is_some() {
+        } else if known.is_some() || shared.parts.options.join.is_some() {
             *shared.running.lock().await = Some(shared.start(known, listener));
         }
-        (swarm.clone(), swarm.run(failures))
+        (swarm.clone(), swarm.run())
     }
 
-    async fn run(self, mut failures: mpsc::Receiver<Failure>) -> Result<(), Failure> {
+    async fn run(self) {
         tokio::select! {
-            Some(failure) = failures.recv() => return Err(failure),
             () = self.0.parts.stop.cancelled() => {}
             () = Box::pin(self.0.supervise_controller()) => {}
             () = Box::pin(self.0.follow_addresses()) => {}
@@ -102,46 +91,20 @@ impl Swarm {
             // The agent is ending anyway.
             let _ = running.task.await;
         }
-        Ok(())
     }
 }
 
 impl Shared {
     /// Starts the session, with the addresses that init or join have saved.
     fn start(&self, identity: Option<Identity>, listener: Option<TcpListener>) -> Running {
-        let mut parts = self.parts.clone();
-        parts.api.engine.set_image_gc(parts.config.image_gc(true));
-        self.addresses_for_containers.call_once(|| {
-            let members = Membership { engine: parts.api.engine.clone(), store: parts.store.clone() };
-            tokio::spawn(members.run(parts.stop.clone()));
-        });
-        if let Some(Addresses { listen, node, .. }) = self.files.addresses() {
-            parts.controller_port = Some(listen.port());
-            if let Some(node) = node {
-                parts.config.listen = node.listen;
-                parts.node.address = node.advertise;
-                parts.node.data_address = node.data_address;
-            }
-        }
         if let Some(identity) = &identity {
-            parts.link.send_modify(|link| {
+            self.parts.link.send_modify(|link| {
                 link.node_id.clone_from(&identity.node_id);
                 link.controllers.clone_from(&identity.controllers);
             });
         }
-        parts.stop = parts.stop.child_token();
-        let stop = parts.stop.clone();
-        let failed = self.failed.clone();
-        let session = tokio::spawn(Box::pin(parts.run(identity, listener)));
-        let task = tokio::spawn(async move {
-            let panicked = |error: tokio::task::JoinError| {
-                Err(Failure::System("a component of the agent failed", error.into()))
-            };
-            if let Err(failure) = session.await.unwrap_or_else(panicked) {
-                // One failure is enough to end the agent.
-                let _ = failed.try_send(failure);
-            }
-        });
+        let stop = self.parts.stop.child_token();
+        let task = self.parts.features.start(identity, listener, self.files.addresses(), stop.clone());
         Running { stop, task }
     }
 

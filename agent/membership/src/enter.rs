@@ -114,7 +114,7 @@ impl Shared {
 
     async fn choose(&self, asked: &NodeOptions, toward: Option<IpAddr>) -> Result<Addresses, Status> {
         let host = host_address::all().await.map_err(|error| failed(error::describe(&error)))?;
-        let mut addresses = Addresses::choose(asked, &self.parts.config, &host, addresses::routed(toward))
+        let mut addresses = Addresses::choose(asked, &self.parts.options, &host, addresses::routed(toward))
             .map_err(Status::invalid_argument)?;
         addresses.follow(&host);
         Ok(addresses)
@@ -122,8 +122,10 @@ impl Shared {
 
     /// Takes the port of the node's API.
     pub(super) fn listen(&self, addresses: &Addresses) -> Result<TcpListener, Status> {
-        let address = addresses.node.as_ref().map_or(self.parts.config.listen, |node| node.listen);
-        crate::preflight::bind(address).map_err(failed)
+        let address = addresses.node.as_ref().map_or(self.parts.options.listen, |node| node.listen);
+        agent_engine::network::host_network::listen(address).map_err(|error| {
+            failed(format!("cannot listen on {address}: {error}; choose another address with --listen"))
+        })
     }
 
     fn begin(&self, addresses: &Addresses) -> Result<TcpListener, Status> {
@@ -251,7 +253,7 @@ impl Shared {
     async fn certificate(&self, controllers: &[String], token: &JoinToken) -> Result<Identity, Status> {
         let mut status = Status::unavailable("no manager was named");
         for address in controllers {
-            let joining = timeout(READY_TIMEOUT, join::join(address, token, &self.parts.node.name)).await;
+            let joining = timeout(READY_TIMEOUT, join::join(address, token, &self.parts.name)).await;
             status = match joining {
                 Ok(Ok(identity)) => return Ok(identity),
                 Ok(Err(JoinError::Refused(_))) => {

@@ -21,7 +21,7 @@ use tracing::{info, warn};
 
 use super::Files;
 use super::addresses::Addresses;
-use crate::config::Config;
+use crate::Options;
 
 /// Where the program is looked for, from the agent's own directory: the agent's package has a copy of the same version.
 const PROGRAMS: [&str; 2] = ["../libexec/roadstead/controller", "controller"];
@@ -38,7 +38,7 @@ const LAST_OWN_OPTION: &str = "--remove-dead-after=0";
 
 /// Why the controller does not do what it should.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     #[error("a manager needs the program `controller`, which is not in {}: install it there", .0.display())]
     NoProgram(PathBuf),
     #[error(
@@ -56,7 +56,7 @@ pub(super) enum Error {
 
 /// How a controller begins.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Begin<'a> {
+pub(crate) enum Begin<'a> {
     Resume,
     Init { address_pools: &'a [String] },
     Join { token: &'a str, controllers: &'a [String] },
@@ -76,15 +76,15 @@ pub struct Controller {
 
 impl Controller {
     /// Nothing is touched yet.
-    pub fn new(config: &Config) -> Self {
-        let files = Files::new(config);
+    pub fn new(options: &Options) -> Self {
+        let files = Files::new(options);
         let agent = std::env::current_exe().unwrap_or_default();
         Self {
             data_dir: files.path("controller"),
             log: files.path("controller.log"),
             programs: agent.parent().map(Path::to_owned).unwrap_or_default(),
-            user: config.controller_user.clone(),
-            options: config.controller_args.clone(),
+            user: options.controller_user.clone(),
+            options: options.controller_args.clone(),
         }
     }
 

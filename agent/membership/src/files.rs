@@ -2,6 +2,7 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
+use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +11,7 @@ use agent_identity::store::{StoreError, write};
 use tracing::warn;
 
 use super::addresses::Addresses;
-use crate::config::Config;
+use crate::Options;
 
 const ADDRESSES: &str = "addresses.json";
 const UNFINISHED: &str = "unfinished";
@@ -24,8 +25,8 @@ pub struct Files {
 
 impl Files {
     /// Nothing is touched yet.
-    pub fn new(config: &Config) -> Self {
-        let directory = config.data_dir.join("swarm");
+    pub fn new(options: &Options) -> Self {
+        let directory = options.data_dir.join("swarm");
         Self { directory: std::path::absolute(&directory).unwrap_or(directory) }
     }
 
@@ -33,19 +34,15 @@ impl Files {
         self.directory.join(name)
     }
 
-    /// Takes `--join` and `--token` out of the options if the node has left the cluster that they were for.
-    pub fn drop_stale_join(&self, config: &mut Config) {
-        let Ok(left_with) = fs::read_to_string(self.path(LEFT)) else { return };
-        if config.token.as_ref().is_none_or(|token| token.fingerprint() == left_with) {
-            config.join = None;
-            config.token = None;
-        }
+    /// Whether the node has left the cluster that `--join` and this `--token` are for.
+    pub fn has_left(&self, token: Option<&JoinToken>) -> bool {
+        let left_with = fs::read_to_string(self.path(LEFT));
+        left_with.is_ok_and(|left_with| token.is_none_or(|token| token.fingerprint() == left_with))
     }
 
-    /// The options with the address of the node's API that init or join have chosen.
-    pub fn with_saved_listen(&self, config: &Config) -> Config {
-        let saved = self.addresses().and_then(|addresses| addresses.node);
-        Config { listen: saved.map_or(config.listen, |node| node.listen), ..config.clone() }
+    /// The address of the node's API, if init or join have chosen one.
+    pub fn saved_listen(&self) -> Option<SocketAddr> {
+        Some(self.addresses()?.node?.listen)
     }
 
     pub(super) fn addresses(&self) -> Option<Addresses> {
@@ -103,27 +100,18 @@ fn failed(action: &'static str, path: &Path, source: io::Error) -> StoreError {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
 
     use super::*;
 
     #[test]
     fn a_node_that_has_left_joins_again_only_with_another_token() {
         let data = tempfile::tempdir().unwrap();
-        let config = |secret: &str| {
-            let token = format!("RDST1-{}-{secret}", "0".repeat(64));
-            let data = data.path().to_str().unwrap();
-            Config::parse_from(["agent", "--data-dir", data, "--join", "c:1", "--token", &token])
-        };
-        let files = Files::new(&config("old"));
-        let joins = |mut config: Config| {
-            files.drop_stale_join(&mut config);
-            config.join.is_some()
-        };
-        assert!(joins(config("old")));
-        files.note_left(config("old").token.as_ref()).unwrap();
-        assert!(!joins(config("old")));
-        assert!(!joins(Config { token: None, ..config("old") }));
-        assert!(joins(config("new")));
+        let token = |secret: &str| format!("RDST1-{}-{secret}", "0".repeat(64)).parse().unwrap();
+        let files = Files::new(&Options { data_dir: data.path().to_owned(), ..Options::default() });
+        assert!(!files.has_left(Some(&token("old"))));
+        files.note_left(Some(&token("old"))).unwrap();
+        assert!(files.has_left(Some(&token("old"))));
+        assert!(files.has_left(None));
+        assert!(!files.has_left(Some(&token("new"))));
     }
 }

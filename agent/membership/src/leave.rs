@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-use agent_node::error::describe;
-use agent_routes::router;
-use agent_task::assignment::Change;
 use proto::v1::SetNodeRoleRequest;
 use proto::v1::swarm_client::SwarmClient;
 use tokio::time::{sleep, timeout};
@@ -16,8 +13,6 @@ use super::service::{connect, failed};
 
 /// For the other managers to go on without this one.
 const DEMOTE_TIMEOUT: Duration = Duration::from_secs(12);
-/// For the containers of tasks to stop, before they are killed.
-const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(25);
 
 impl Shared {
@@ -41,8 +36,8 @@ impl Shared {
         if is_manager && has_others {
             self.step_down().await;
         }
-        if self.parts.config.join.is_some() {
-            self.files.note_left(self.parts.config.token.as_ref()).map_err(failed)?;
+        if self.parts.options.join.is_some() {
+            self.files.note_left(self.parts.options.token.as_ref()).map_err(failed)?;
         }
         self.files.begin().map_err(failed)?;
         self.disconnect(running).await;
@@ -73,46 +68,15 @@ impl Shared {
     /// Removes all that the node has of its cluster. The session has ended. It can be repeated.
     pub(super) async fn erase(&self) -> Result<(), Status> {
         let parts = &self.parts;
-        parts.api.engine.set_image_gc(parts.config.image_gc(false));
+
         parts.link.send_modify(|link| {
             link.node_id.clear();
-            link.node_name.clone_from(&parts.node.name);
+            link.node_name.clone_from(&parts.name);
             link.controllers.clear();
         });
         self.erase_controller().await?;
-        router::stop(&parts.config.run_dir).await;
-        // The networks go after the tasks, which may need them to stop in good order.
-        parts.tasks.assign(Change::Whole(Vec::new())).await;
-        self.remove_tasks().await;
-        parts.api.engine.clear_task_logs().await;
-        parts.fabric.close().await;
-        let network = parts.api.engine.host_network();
-        if let Err(error) = network.filter(|filter| filter.set_control_ports(&[])).await {
-            warn!(error = describe(&error), "the cluster's ports stay closed to containers");
-        }
+        parts.features.remove().await;
         parts.store.remove().and_then(|()| self.files.remove_addresses()).map_err(failed)?;
         self.files.finish().map_err(failed)
-    }
-
-    /// Waits for the supervisor to remove the containers of tasks, and kills those that take too long.
-    async fn remove_tasks(&self) {
-        let engine = &self.parts.api.engine;
-        let remaining = || engine.list().into_iter().filter(|container| container.config.task.is_some());
-        let waiting = async {
-            while remaining().count() > 0 {
-                sleep(POLL).await;
-            }
-        };
-        if timeout(STOP_TIMEOUT, waiting).await.is_ok() {
-            return;
-        }
-        let ids: Vec<_> = remaining().map(|container| container.id.clone()).collect();
-        for id in ids {
-            if let Err(error) = engine.remove(&id, true).await
-                && !matches!(error, agent_engine::EngineError::NoSuchContainer(_))
-            {
-                warn!(container = id, error = describe(&error), "cannot remove the container of a task");
-            }
-        }
     }
 }

@@ -21,16 +21,16 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// For the session after an unlock. Without a quorum there is none until other managers are unlocked too.
 const UNLOCK_WAIT: Duration = Duration::from_secs(3);
 
-pub(super) fn failed(why: impl Display) -> Status {
+pub(crate) fn failed(why: impl Display) -> Status {
     Status::internal(why.to_string())
 }
 
-pub(super) async fn connect(identity: &Identity) -> Result<Channel, Status> {
+pub(crate) async fn connect(identity: &Identity) -> Result<Channel, Status> {
     let stream = identity.dial().await.map_err(|error| Status::unavailable(error.to_string()))?;
     tls::channel(stream).await.map_err(|error| Status::unavailable(error.to_string()))
 }
 
-pub(super) async fn in_time<T>(call: impl Future<Output = Reply<T>>) -> Result<T, Status> {
+pub(crate) async fn in_time<T>(call: impl Future<Output = Reply<T>>) -> Result<T, Status> {
     let late =
         |_| Err(Status::unavailable(format!("no manager answered within {} s", CALL_TIMEOUT.as_secs())));
     tokio::time::timeout(CALL_TIMEOUT, call).await.unwrap_or_else(late).map(Response::into_inner)
@@ -109,7 +109,7 @@ impl Controllers for Swarm {
             problem: self.0.problem.lock().clone(),
             controllers: managers
                 .map_or_else(|| controllers.into_iter().map(unnamed).collect(), |told| told.controllers),
-            data_port: self.0.parts.config.data_port,
+            data_port: self.0.parts.options.data_port,
         })
     }
 
