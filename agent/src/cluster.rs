@@ -17,6 +17,9 @@ use agent_overlay::fabric::Fabric;
 use agent_overlay::link::LinkApi;
 use agent_routes::floating::Floating;
 use agent_routes::router::{self, Router};
+use agent_session::backoff::Backoff;
+use agent_session::duties::Duties;
+use agent_session::{Node, Session};
 use agent_supervisor::report::Reports;
 use agent_supervisor::supervisor::Handle;
 use proto::v1;
@@ -26,10 +29,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::config::Config;
-use crate::duties::Duties;
 use crate::failure::Failure;
-use crate::session::backoff::Backoff;
-use crate::session::{Node, Session};
 
 /// The part of the agent that is there only in a cluster.
 #[derive(Debug, Clone)]

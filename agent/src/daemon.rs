@@ -18,9 +18,8 @@ use agent_distribution::hello;
 use agent_distribution::peer::copies;
 use agent_engine::network::host_network;
 use agent_engine::{Engine, EngineConfig};
-use agent_identity::Identity;
-use agent_identity::server;
 use agent_identity::store::Store;
+use agent_identity::{Identity, server};
 use agent_membership::controller::Controller;
 use agent_membership::{Files, Swarm};
 use agent_monitoring::prometheus;
@@ -31,6 +30,7 @@ use agent_node::shutdown::Shutdown;
 use agent_node::{host, systemd};
 use agent_overlay::fabric::Fabric;
 use agent_overlay::publish::Publisher;
+use agent_session::Node;
 use agent_supervisor::container::Containers;
 use agent_supervisor::report::Reports;
 use agent_supervisor::supervisor::{self, Handle};
@@ -48,7 +48,6 @@ use crate::docker::{self, DockerSockets};
 use crate::failure::Failure;
 use crate::membership::ClusterFeatures;
 use crate::preflight;
-use crate::session::Node;
 
 /// Runs the agent until it is told to end.
 ///

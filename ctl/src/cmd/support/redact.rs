@@ -121,7 +121,7 @@ mod tests {
         for line in [
             "2026-01-31T12:00:00.123456Z  WARN failed service=\"shop_db\" slot=2 error=\"exited with code 137\"",
             "shop_db.1: cannot connect to 10.0.0.1:7443: Connection refused (os error 111)",
-            "thread 'main' panicked at agent/src/session.rs:12:5:",
+            "thread 'main' panicked at agent/session/src/lib.rs:12:5:",
         ] {
             assert_eq!(redactor.text(line), line);
         }

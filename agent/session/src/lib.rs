@@ -2,10 +2,12 @@
 //! node is, heartbeats, usage and the states of its tasks; down come assignments. When
 //! it breaks, it is begun again after a pause that grows; the containers never
 //! notice.
+#![forbid(unsafe_code)]
 
 mod abilities;
 mod address;
 pub mod backoff;
+pub mod duties;
 mod health;
 mod register;
 mod stream;

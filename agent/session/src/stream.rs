@@ -48,7 +48,7 @@ const MAX_BUSY: Duration = Duration::from_secs(60);
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SessionError {
+pub(crate) enum SessionError {
     #[error(transparent)]
     Dial(#[from] DialError),
     #[error("HTTP/2: {0}")]
@@ -85,7 +85,7 @@ impl SessionError {
 }
 
 /// Connects, and holds the session until it ends.
-pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), SessionError> {
+pub(crate) async fn hold(session: &Session, workers: &Handle) -> Result<(), SessionError> {
     let identity = std::sync::Arc::clone(&session.identity.borrow());
     let stream = identity.dial().await?;
     let addresses = Addresses::of(&session.node, stream.get_ref().0.local_addr().ok()).await;

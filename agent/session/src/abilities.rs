@@ -13,7 +13,7 @@ const RETRY: Duration = Duration::from_secs(15);
 static LAST: LazyLock<watch::Sender<Option<Abilities>>> = LazyLock::new(watch::Sender::default);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Abilities {
+pub(crate) struct Abilities {
     pub(super) btrfs: bool,
     pub(super) rsync: bool,
     pub(super) restic: bool,

@@ -15,7 +15,7 @@ use super::address::Addresses;
 const GENERATION: u32 = 15;
 
 /// How this node introduces itself.
-pub(super) fn register(node: &Node, addresses: &Addresses, abilities: Abilities) -> Register {
+pub(crate) fn register(node: &Node, addresses: &Addresses, abilities: Abilities) -> Register {
     Register {
         name: node.name.clone(),
         address: addresses.api.clone(),

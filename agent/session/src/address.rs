@@ -9,7 +9,7 @@ use super::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-pub(super) struct Addresses {
+pub(crate) struct Addresses {
     /// `host:port` of the API.
     pub(super) api: String,
     pub(super) data: Option<IpAddr>,

@@ -16,7 +16,7 @@ const MERGE: Duration = Duration::from_millis(50);
 const MAX_PROBLEMS: usize = 32;
 
 /// Runs until the session ends.
-pub(super) async fn report(fabric: Fabric, up: mpsc::Sender<SessionRequest>) {
+pub(crate) async fn report(fabric: Fabric, up: mpsc::Sender<SessionRequest>) {
     let mut connectivity = fabric.connectivity();
     let mut problems = problems::watch();
     let mut told: Option<(NodeHealth, Instant)> = None;
