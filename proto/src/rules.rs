@@ -84,6 +84,17 @@ mod tests {
     }
 
     #[test]
+    fn only_calls_that_change_nothing_may_be_repeated() {
+        let is_read_only = |call| Rpc::find(&format!("/roadstead.v1.{call}")).unwrap().is_read_only();
+        assert!(
+            ["Stacks/GetStack", "Control/WatchService", "ClusterStatus/GetCaller"]
+                .into_iter()
+                .all(is_read_only)
+        );
+        assert!(!["Stacks/ForgetStackVolume", "Users/RenewUser", "Exec/Start"].into_iter().any(is_read_only));
+    }
+
+    #[test]
     fn no_grant_leads_to_credentials_or_into_other_nodes() {
         for rpc in RPCS.iter().filter(|rpc| rpc.admits(Callers::GrantedNodes)) {
             assert!(!rpc.is_forwarded_to_node(), "{}", rpc.path);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use hyper_util::rt::TokioIo;
 use proto::v1;
 use proto::v1::node_control_client::NodeControlClient;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 /// A client of one agent.
 #[derive(Debug)]

@@ -24,8 +24,6 @@ mod task_logs;
 mod usage;
 mod volume;
 
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
-
 use agent_distribution::fetch::Fetcher;
 use agent_engine::Engine;
 use agent_node::link::Link;

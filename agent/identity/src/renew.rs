@@ -218,7 +218,7 @@ mod tests {
     #[tokio::test]
     async fn a_renewal_has_a_new_key_and_is_otherwise_the_same_node() {
         let cluster = Arc::new(Authority::new());
-        let old = cluster.node("n1", &serve(&cluster, &cluster).await);
+        let old = cluster.node(Identity::new, "n1", &serve(&cluster, &cluster).await);
         let new = renew(&old).await.unwrap();
         assert_eq!(
             (&new.node_id, &new.controller, new.above()),
@@ -230,7 +230,7 @@ mod tests {
     #[tokio::test]
     async fn a_renewal_from_another_root_is_not_taken() {
         let cluster = Arc::new(Authority::new());
-        let old = cluster.node("n1", &serve(&cluster, &Arc::new(Authority::new())).await);
+        let old = cluster.node(Identity::new, "n1", &serve(&cluster, &Arc::new(Authority::new())).await);
         assert!(matches!(renew(&old).await, Err(RenewError::Answer(IdentityError::OtherRoot))));
     }
 
@@ -251,15 +251,16 @@ mod tests {
     async fn a_removed_node_joins_again_with_a_token_that_it_has_not_used() {
         let cluster = Arc::new(Authority::new());
         let address = serve(&cluster, &cluster).await;
-        let old = cluster.token("old");
-        let new = cluster.token("new");
-        let removed = Identity { joined_with: old.fingerprint(), ..cluster.node("gone", &address) };
+        let old: crate::JoinToken = cluster.token("old");
+        let new: crate::JoinToken = cluster.token("new");
+        let removed =
+            Identity { joined_with: old.fingerprint(), ..cluster.node(Identity::new, "gone", &address) };
         for useless in [None, Some(old)] {
             let error = after_a_turn(&removed, useless).await.unwrap_err();
             assert!(matches!(error, RenewError::Rejoin(RejoinError::NoToken(Loss::Removed))), "{error}");
         }
         assert_eq!(after_a_turn(&removed, Some(new.clone())).await.unwrap(), "n2");
-        let good = cluster.node("n1", &address);
+        let good = cluster.node(Identity::new, "n1", &address);
         assert_eq!(after_a_turn(&good, Some(new)).await.unwrap(), "n1", "a good identity is kept");
     }
 
@@ -267,7 +268,7 @@ mod tests {
     async fn a_node_joins_the_cluster_that_took_the_place_of_its_own() {
         let cluster = Arc::new(Authority::new());
         let before = Authority::new();
-        let old = before.node("n1", &serve(&cluster, &cluster).await);
+        let old = before.node(Identity::new, "n1", &serve(&cluster, &cluster).await);
         assert_eq!(after_a_turn(&old, Some(cluster.token("new"))).await.unwrap(), "n2");
         let error = after_a_turn(&old, Some(before.token("own"))).await.unwrap_err();
         assert!(matches!(error, RenewError::Rejoin(RejoinError::Join(..))), "{error}");
@@ -276,9 +277,12 @@ mod tests {
     #[tokio::test]
     async fn a_node_that_was_away_for_too_long_joins_again_with_any_token() {
         let cluster = Arc::new(Authority::new());
-        let token = cluster.token("standing");
+        let token: crate::JoinToken = cluster.token("standing");
         let address = serve(&cluster, &cluster).await;
-        let old = Identity { joined_with: token.fingerprint(), ..cluster.node_of_2020("n1", &address) };
+        let old = Identity {
+            joined_with: token.fingerprint(),
+            ..cluster.node_of_2020(Identity::new, "n1", &address)
+        };
         assert_eq!(after_a_turn(&old, Some(token)).await.unwrap(), "n2");
         let error = after_a_turn(&old, None).await.unwrap_err().to_string();
         assert!(error.contains("expired") && error.contains("ctl cluster token"), "{error}");

@@ -13,7 +13,7 @@ use proto::v1::{
 };
 use testkit::Scratch;
 use tokio::net::UnixStream;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 /// Longer than anything here takes.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);

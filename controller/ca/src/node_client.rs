@@ -61,7 +61,7 @@ pub enum DialError {
 /// There was no connection, so nothing of the call can have arrived.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct NotConnected(pub(crate) String);
+pub struct NotConnected(pub String);
 
 impl NotConnected {
     /// Finds it among the causes of a failed call.

@@ -117,7 +117,7 @@ pub(crate) enum Mail {
 
 /// What the `raft` thread listens to.
 #[derive(Debug)]
-pub(crate) struct Inbox {
+pub struct Inbox {
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) mail: mpsc::Receiver<Mail>,
 }
@@ -133,7 +133,7 @@ pub struct Store {
 /// The writing end, held by the `raft` thread alone. Commands change a version of the state that nobody else sees, until
 /// [`Publisher::publish`]: many of them cost readers one moment, and copy little.
 #[derive(Debug)]
-pub(crate) struct Publisher {
+pub struct Publisher {
     shared: Arc<Shared>,
     next: State,
     is_new: bool,
@@ -152,7 +152,7 @@ struct Shared {
 }
 
 /// Makes a store that holds `state`, which is the state after `status.applied` entries.
-pub(crate) fn open(state: State, status: RaftStatus) -> (Store, Publisher, Inbox) {
+pub fn open(state: State, status: RaftStatus) -> (Store, Publisher, Inbox) {
     let (requests, waiting) = mpsc::channel(WAITING_PROPOSALS);
     let (mail, letters) = mpsc::channel(WAITING_MAIL);
     let shared = Arc::new(Shared {
@@ -344,7 +344,7 @@ impl Publisher {
     }
 
     /// Says how far the state has come and where this controller stands. Wakes only those whose value changed.
-    pub(crate) fn advance(&self, status: RaftStatus) {
+    pub fn advance(&self, status: RaftStatus) {
         self.shared.status.send_if_modified(|old| {
             let stands_elsewhere = RaftStatus { applied: status.applied, ..*old } != status;
             *old = status;

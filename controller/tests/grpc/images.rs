@@ -3,7 +3,6 @@
 use proto::v1;
 use proto::v1::control_client::ControlClient;
 use tonic::Code;
-use tonic::transport::Channel;
 
 use crate::dispatch::Agent;
 use crate::node_api::NodeApi;

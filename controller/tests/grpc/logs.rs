@@ -2,7 +2,6 @@
 
 use proto::v1::control_client::ControlClient;
 use proto::{Streaming, v1};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::dispatch::Agent;

@@ -1,11 +1,9 @@
 //! An agent's Node API that only knows logs and what images stand for, with any certificate one likes.
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
 use parking_lot::Mutex;
 use proto::v1::node_control_server::NodeControl;
 use proto::{Reply, Responses, Streaming, v1};

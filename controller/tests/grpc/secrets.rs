@@ -3,7 +3,6 @@
 use proto::v1;
 use proto::v1::secrets_client::SecretsClient;
 use tonic::Code;
-use tonic::transport::Channel;
 
 use crate::dispatch::Agent;
 use crate::rig::{Card, Rig, create as create_service, spec};

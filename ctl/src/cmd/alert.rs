@@ -12,7 +12,6 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::receiver::ReceiverRow;
-use crate::client::Cluster;
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::{self, Format, Row, time};

@@ -11,7 +11,6 @@ use proto::v1::{
 };
 use serde_json::json;
 
-use crate::client::Cluster;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::rows::volume::SnapshotRow;

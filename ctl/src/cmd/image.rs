@@ -23,7 +23,6 @@ use std::process::ExitCode;
 use proto::v1::images_client::ImagesClient;
 
 use crate::cli::output_flag::WithOutputFlag;
-use crate::client::Host;
 use crate::error::CommandError;
 use crate::global::Global;
 

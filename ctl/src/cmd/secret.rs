@@ -14,7 +14,6 @@ use proto::v1::{
 use super::container::options::refused::{OfFile, OfInspect, Refused};
 use super::listing::Listing;
 use super::service::spec::label;
-use crate::client::Cluster;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::rows::FileRow;

@@ -14,7 +14,6 @@ use proto::v1::{
 use serde::Serialize;
 
 use self::bundle::Bundle;
-use crate::client::Cluster;
 use crate::context::Config;
 use crate::error::CommandError;
 use crate::global::Global;

@@ -24,7 +24,6 @@ use proto::v1::GetVolumeRequest;
 use proto::v1::volumes_client::VolumesClient;
 
 use crate::cli::output_flag::WithOutputFlag;
-use crate::client::Host;
 use crate::context::Config;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;

@@ -56,12 +56,18 @@ async fn controllers_and_administrators_are_let_in_and_nobody_else() {
     let ours = Authority::new();
     let theirs = Authority::new();
     let address = serve(&ours, &stop).await;
-    assert_eq!(call(&address, &ours.identity("controller", "1", "")).await, Ok(()));
-    assert_eq!(call(&address, &ours.identity("user", "admin", "")).await, Ok(()));
-    assert_eq!(call(&address, &ours.identity("user", "dora", "")).await, Err(Code::PermissionDenied));
-    assert_eq!(call(&address, &ours.identity("node", "n2", "")).await, Err(Code::PermissionDenied));
+    assert_eq!(call(&address, &ours.identity(Identity::new, "controller", "1", "")).await, Ok(()));
+    assert_eq!(call(&address, &ours.identity(Identity::new, "user", "admin", "")).await, Ok(()));
+    assert_eq!(
+        call(&address, &ours.identity(Identity::new, "user", "dora", "")).await,
+        Err(Code::PermissionDenied)
+    );
+    assert_eq!(
+        call(&address, &ours.identity(Identity::new, "node", "n2", "")).await,
+        Err(Code::PermissionDenied)
+    );
     // Another cluster's controller does not even get through the handshake.
-    let stranger = theirs.identity("controller", "1", "");
+    let stranger = theirs.identity(Identity::new, "controller", "1", "");
     assert_eq!(call(&address, &stranger).await, Err(Code::Unknown));
     stop.cancel();
 }

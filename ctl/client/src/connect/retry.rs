@@ -111,14 +111,3 @@ impl Service<http::Request<Body>> for RetryChannel {
         Box::pin(self.clone().call(request))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_calls_that_change_nothing_are_retried_after_a_broken_connection() {
-        assert!(["GetStack", "ListNodes", "WatchService"].into_iter().all(is_read_only));
-        assert!(!["ChangeStack", "CreateService", "ForgetStackVolume"].into_iter().any(is_read_only));
-    }
-}

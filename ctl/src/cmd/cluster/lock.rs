@@ -5,7 +5,6 @@ use proto::v1::key_lock_client::KeyLockClient;
 use proto::v1::{LockKeysRequest, ShowUnlockKeyRequest};
 use serde::Serialize;
 
-use crate::client::Cluster;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format};

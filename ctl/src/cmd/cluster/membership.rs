@@ -9,11 +9,11 @@ use proto::v1::{
     InitClusterRequest, InitClusterResponse, JoinClusterRequest, LeaveClusterRequest, NodeOptions,
 };
 
+use crate::cmd;
 use crate::context::{self, Config, Context};
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::{self, Format};
-use crate::{client, cmd};
 
 /// The context that `init` writes.
 const CONTEXT: &str = "local";

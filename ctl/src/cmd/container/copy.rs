@@ -15,7 +15,6 @@ use indicatif::{ProgressBar, ProgressStyle};
 use proto::v1::container_files_client::ContainerFilesClient;
 
 use crate::archive::{Copied, bytes_of, path_of};
-use crate::client::Host;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, rows};

@@ -20,7 +20,6 @@ use super::attach::{RETRY, TIMEOUT};
 use super::detach::Keys;
 use super::options::variables_of;
 use super::session::{Down, End, Input, Line, Options, Up, relay};
-use crate::client::Host;
 use crate::cmd::program::{self, misplaced};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;

@@ -11,7 +11,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::client::Host;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;

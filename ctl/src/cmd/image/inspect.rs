@@ -6,7 +6,6 @@ use proto::v1::InspectImageRequest;
 use proto::v1::images_client::ImagesClient;
 use serde_json::Value;
 
-use crate::client::Host;
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::shape::{self, Shape};

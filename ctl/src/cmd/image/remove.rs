@@ -7,7 +7,6 @@ use proto::v1::RemoveImageRequest;
 use proto::v1::images_client::ImagesClient;
 use serde_json::Value;
 
-use crate::client::Host;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format};

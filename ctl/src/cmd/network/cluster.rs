@@ -4,7 +4,7 @@ use proto::v1::networks_client::NetworksClient;
 use proto::v1::{Filter, GetNetworkRequest, ListNetworksRequest, Network};
 use tonic::Code;
 
-use crate::client::{self, Control, Host};
+use crate::client::{self, Control};
 use crate::context::Config;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;

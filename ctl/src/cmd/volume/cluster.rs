@@ -10,7 +10,6 @@ use proto::v1::{
 };
 use tonic::Code;
 
-use crate::client::{Cluster, Host};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 

@@ -7,7 +7,6 @@ use proto::v1::volumes_client::VolumesClient;
 use proto::v1::{ListVolumesRequest, PruneVolumesRequest, RemoveVolumeRequest, Volume};
 use tonic::Code;
 
-use crate::client::Host;
 use crate::cmd::container::filter::{self, Filter, has_label};
 use crate::error::CommandError;
 use crate::global::Global;

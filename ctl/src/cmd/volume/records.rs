@@ -7,7 +7,6 @@ use proto::v1::{
 };
 use tonic::Code;
 
-use crate::client::Cluster;
 use crate::error::CommandError;
 use crate::global::Global;
 
