@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 use controller_ca::keys;
 use controller_core::Subnet;
-use controller_core::dashboard::DashboardUrl;
+use controller_core::object::dashboard::DashboardUrl;
 
 /// Run a Roadstead controller, which stores the cluster state and schedules tasks on nodes.
 ///

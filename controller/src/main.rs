@@ -39,6 +39,7 @@ use controller_consensus::store::{ProposeError, Store};
 use controller_consensus::{
     EngineLog, LogError, OpenError, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
 };
+use controller_core::object::underlay;
 use controller_core::{ClusterId, Command, NetworkPools, Release, State};
 use controller_membership::group;
 use controller_membership::join::{self, Introduction, JoinError};
@@ -357,7 +358,7 @@ async fn found(
     }
     // Also if the controller was killed right after it had created the cluster.
     if store.state().version() == 1 {
-        let encrypt = controller_core::underlay::Change::Set { encrypt: Some(true), trusted_networks: None };
+        let encrypt = underlay::Change::Set { encrypt: Some(true), trusted_networks: None };
         store.propose_checked(Command::ChangeUnderlay(encrypt)).await?;
     }
     let number = store.status().id;

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use controller_core::cluster_volume::group::{Group, Groups};
-use controller_core::cluster_volume::{failover, moves};
+use agent_task::machine::Seen;
 use controller_core::object::cluster_volume::ClusterVolume;
-use controller_core::{Availability, Service, State, TaskState, one_off, schedule};
+use controller_core::spec::container;
+use controller_core::volume::cluster::group::{Group, Groups};
+use controller_core::volume::cluster::{failover, moves};
+use controller_core::{Availability, Service, State, TaskState, schedule};
 
 use crate::judge::one_off::OneOffs;
 use crate::member::Member;
 use crate::people::is_good;
 use crate::world::World;
-use agent_task::machine::Seen;
 
 mod colocation;
 mod routes;
@@ -105,7 +106,7 @@ impl World {
 
     /// Why a service is not as it was asked for. What a bad image comes to is nobody's promise.
     fn unsettled(&self, state: &State, service: &Service) -> Option<String> {
-        if one_off::is_one_off(&service.spec.container) {
+        if container::is_one_off(&service.spec.container) {
             return OneOffs::unsettled(state, service);
         }
         let name = &service.spec.name;

@@ -8,14 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::mount;
 use container_spec::task::TaskOptions;
-use controller_core::cluster_volume::{group::Groups, moves, remedy};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::cluster_volume::MoveLimits;
 use controller_core::object::protection::DiskVolume;
+use controller_core::volume::cluster::group::Groups;
+use controller_core::volume::cluster::{moves, remedy};
+use controller_core::volume::protection;
 use controller_core::{
     Command, Control, Ids, ImageSource, Input, STACK_LABEL, ServiceSpec, StackStep, State, Timestamp,
-    protection, try_apply,
+    try_apply,
 };
 use itest::rng::Rng;
 

@@ -5,16 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use controller_core::follow::{self, Step};
-use controller_core::registry::{Change, Edit, Manifest, Settings, copies, retention};
+use controller_core::image::follow::{self, Step};
+use controller_core::image::registry::{copies, retention};
+use controller_core::object::registry::{Change, Edit, Manifest, Settings};
 use controller_core::{
     Availability, Command, Control, Ids, ImageSource, Input, NodeId, Service, ServiceSpec, State, Timestamp,
     apply, try_apply,
 };
+use itest::rng::Rng;
 
 use crate::day::{found, join};
 use crate::world::Broken;
-use itest::rng::Rng;
 
 const STEP: u64 = 3;
 const SECONDS: u64 = 3600;

@@ -1,6 +1,7 @@
 //! Faults as they begin and end.
 
-use controller_core::cluster_volume::{failover, group::Groups};
+use controller_core::volume::cluster::failover;
+use controller_core::volume::cluster::group::Groups;
 
 use crate::disk::QUICK;
 use crate::event::Event;

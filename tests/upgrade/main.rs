@@ -7,11 +7,12 @@ mod volumes;
 
 use std::path::PathBuf;
 
+use controller_core::generation;
 use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::node::Node;
-use itest::wait::SOON;
-use itest::{programs, wait};
+use itest::programs;
+use itest::wait::{self, SOON};
 
 fn before() -> PathBuf {
     let folder = std::env::var_os("ROADSTEAD_BEFORE");
@@ -170,10 +171,10 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
         Err(format!("{leader} led"))
     });
     works(&group, "one controller leads");
-    if generation_before() < controller_core::registry::GENERATION {
+    if generation_before() < generation::REGISTRY {
         follow_tag(&group, first, Err("an earlier version"));
     }
-    if generation_before() < controller_core::protection::GENERATION {
+    if generation_before() < generation::PROTECTION {
         attempt(&group, first, &["backup", "disable"], Err("an earlier version"));
     }
 
@@ -186,11 +187,11 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     works(&group, "all controllers");
     follow_tag(&group, first, Ok(()));
     let autoscale = ["service", "update", "--autoscale", "min=4,max=8,cpu=70%", "stays"];
-    if generation_before() < controller_core::steering::GENERATION {
+    if generation_before() < generation::STEERING {
         attempt(&group, first, &autoscale, Err("too old for autoscaling"));
     }
 
-    if generation_before() < controller_core::registry::GENERATION {
+    if generation_before() < generation::REGISTRY {
         attempt(&group, first, &["registry", "enable", "registry.test"], Err("too old for the registry"));
     }
 
@@ -200,7 +201,7 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
         works(&group, &format!("agent {place}"));
     }
     attempt(&group, first, &autoscale, Ok(()));
-    if generation_before() < controller_core::underlay::GENERATION {
+    if generation_before() < generation::UNDERLAY {
         group.wait_for_output("status", "traffic between nodes is not encrypted");
     }
     attempt(&group, first, &["cluster", "update", "--encrypt"], Ok(()));

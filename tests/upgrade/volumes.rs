@@ -1,5 +1,6 @@
 //! Copies, backups and pushed images of the earlier programs go on working, and their plain volumes get IDs.
 
+use controller_core::generation;
 use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::{dev, programs, wait};
@@ -20,7 +21,7 @@ secrets: {keys: {file: keys}}
 
 #[test]
 fn copies_backups_and_pushed_images_outlast_an_upgrade() {
-    if generation_before() < controller_core::registry::GENERATION {
+    if generation_before() < generation::REGISTRY {
         eprintln!("the earlier programs have no registry");
         return;
     }

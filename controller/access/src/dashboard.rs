@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller_ca::node_client::Destination;
-use controller_core::dashboard::DashboardUrl;
+use controller_core::object::dashboard::DashboardUrl;
 use controller_core::object::routing::RoutingChange;
 use controller_core::{Command, Controller};
 use proto::v1;

@@ -10,7 +10,9 @@ use std::collections::BTreeSet;
 
 use container_spec::mount::cluster;
 use container_spec::route::Route;
-use controller_core::{User, UserRole, routes, spec::Constraint};
+use controller_core::object::routing;
+use controller_core::spec::Constraint;
+use controller_core::{User, UserRole, routes};
 use proto::v1::{self, FileKind, MountKind};
 
 /// Capabilities that every container has anyway, or may have: they reach nothing outside of it.
@@ -163,7 +165,7 @@ pub(crate) fn of_routes(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String>
     for route in spec.routes.iter().filter_map(|route| Route::try_from(route.clone()).ok()) {
         let files = routes::files(&route).filter(|(_, name)| is_foreign(name));
         needed.extend(files.map(|(kind, name)| format!("{kind}={name}")));
-        needed.extend(match routes::auth_service(&route) {
+        needed.extend(match routing::auth_service(&route) {
             Some((name, _)) => is_foreign(name).then(|| format!("service={name}")),
             None => route.options.forward_auth.as_ref().map(|auth| format!("forward-auth={}", auth.url)),
         });

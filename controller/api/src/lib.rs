@@ -10,7 +10,7 @@ pub mod finding;
 pub mod host_access;
 pub mod redact;
 
-use controller_core::health::Observed;
+use controller_core::finding::Observed;
 use futures::future::BoxFuture;
 
 /// The services and loops that one feature adds to the controller.

@@ -19,7 +19,8 @@ use std::time::Duration;
 
 use controller_api::error::ApiError;
 use controller_consensus::store::Store;
-use controller_core::{NodeDescription, underlay};
+use controller_core::NodeDescription;
+use controller_core::network::underlay;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::{Mutex, MutexGuard};

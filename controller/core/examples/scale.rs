@@ -6,7 +6,8 @@ use std::io::Write;
 use std::process::Command;
 use std::time::Duration;
 
-use controller_core::control::{HEARTBEAT, LEASE};
+use controller_core::control::HEARTBEAT;
+use controller_core::object::cluster::LEASE;
 use controller_core::{
     Command as Change, ContainerSpec, Control, INGRESS, Ids, ImageSource, Input, NetworkSpec,
     NodeDescription, NodeId, NodeStatus, Resources, Role, ServiceSpec, State, Subnet, TaskState, TaskStatus,

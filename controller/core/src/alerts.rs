@@ -4,6 +4,8 @@
 //! Only these two decisions are written to the log. The timers live in the leader's memory: a new leader starts them
 //! again, which delays a message and never repeats one.
 
+pub(crate) mod apply;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

@@ -3,32 +3,25 @@
 //! One file per object. Each handler first looks for a reason to refuse, and only then writes, so that a
 //! refused command changes nothing.
 
-mod alert;
-mod cluster;
-pub(crate) mod cluster_volume;
-mod container;
-mod controller;
+mod audited;
 mod file;
-mod network;
-mod node;
-mod person;
 mod plan;
-mod protection;
-mod registry;
+pub(crate) mod protection;
 mod report;
 mod revision;
-mod root;
-mod routing;
 mod service;
 mod stack;
 mod steering;
-mod swarm;
-mod user;
-mod volume;
 
-use crate::{command::Command, event::Event, refusal::Refusal, state::State};
+use crate::command::Command;
+use crate::event::Event;
+use crate::membership::{cluster, node, root, swarm, user};
+use crate::network::container;
+use crate::refusal::Refusal;
+use crate::state::{State, audit};
+use crate::volume::apply;
 
-pub(crate) use self::{network::resolve as resolve_networks, plan::carry_out};
+pub(crate) use self::plan::carry_out;
 
 /// Carries out a committed command. Equal states and commands give equal states and events, on every machine.
 pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
@@ -49,13 +42,15 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
             cluster::create_token(state, hash, *role, *expires, *at)
         }
         Command::AdmitController { name, address, token_hash, at } => {
-            controller::admit(state, name, address, token_hash, *at)
+            crate::membership::controller::admit(state, name, address, token_hash, *at)
         }
         Command::DescribeController { number, name, address, root, release, at } => {
-            controller::describe(state, *number, name, address, root, release, *at)
+            crate::membership::controller::describe(state, *number, name, address, root, release, *at)
         }
-        Command::StandController { number, standing } => controller::stand(state, *number, *standing),
-        Command::RemoveController { number } => controller::remove(state, *number),
+        Command::StandController { number, standing } => {
+            crate::membership::controller::stand(state, *number, *standing)
+        }
+        Command::RemoveController { number } => crate::membership::controller::remove(state, *number),
         Command::UpdateSwarm { change, at } => swarm::update(state, change, *at),
         Command::PromoteNode { id, controller } => swarm::promote(state, *id, *controller),
         Command::DemoteNode { id } => swarm::demote(state, *id),
@@ -71,12 +66,12 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::SetAbsence { hours } => cluster::set_absence(state, *hours),
         Command::ChangeUnderlay(change) => cluster::change_underlay(state, change),
         Command::SetStrictDefaults { strict } => cluster::set_strict_defaults(state, *strict),
-        Command::LocateVolumes { volumes } => volume::locate(state, volumes),
-        Command::ForgetVolume { stack, name } => volume::forget(state, stack, name),
-        Command::ChangeVolume { change, at } => cluster_volume::command(state, change, *at),
+        Command::LocateVolumes { volumes } => apply::locate(state, volumes),
+        Command::ForgetVolume { stack, name } => apply::forget(state, stack, name),
+        Command::ChangeVolume { change, at } => crate::volume::cluster::apply::command(state, change, *at),
         Command::ChangeProtection { change, at } => Ok(protection::change(state, change, *at)),
-        Command::Routing(change) => routing::change(state, change),
-        Command::ChangeAlerts { change, at } => alert::change(state, change, *at),
+        Command::Routing(change) => crate::routes::apply::change(state, change),
+        Command::ChangeAlerts { change, at } => crate::alerts::apply::change(state, change, *at),
         Command::LockKeys { unlock_key } => cluster::lock_keys(state, unlock_key.as_ref()),
         Command::CreateService { id, spec, source, trace, at } => {
             service::create(state, *id, spec, source, trace.as_deref(), *at)
@@ -99,9 +94,9 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         }
         Command::MoveTasks { service, tasks, at: _ } => service::move_tasks(state, *service, tasks),
         Command::RemoveService { id, at } => service::remove(state, *id, *at),
-        Command::CreateNetwork { id, spec, at } => network::create(state, *id, spec, *at),
-        Command::RemoveNetwork { id } => network::remove(state, *id),
-        Command::RemoveIngress { id } => network::remove_ingress(state, *id),
+        Command::CreateNetwork { id, spec, at } => crate::network::apply::create(state, *id, spec, *at),
+        Command::RemoveNetwork { id } => crate::network::apply::remove(state, *id),
+        Command::RemoveIngress { id } => crate::network::apply::remove_ingress(state, *id),
         Command::AttachContainer { id, node, container, network, names, addresses } => {
             container::attach(state, *id, *node, container, *network, names, addresses)
         }
@@ -120,14 +115,16 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
             root::replace(state, root_der, root_key, link_der, *at)
         }
         Command::RetireRoot { at } => root::retire(state, *at),
-        Command::ChangeRegistry { change, at } => registry::apply(state, change, *at),
-        Command::ChangeTrust { change, at } => crate::trust::apply(state, change, *at),
-        Command::FollowTag { service, digest, at } => Ok(crate::follow::record(state, *service, digest, *at)),
+        Command::ChangeRegistry { change, at } => crate::image::registry::apply::apply(state, change, *at),
+        Command::ChangeTrust { change, at } => crate::image::trust::apply(state, change, *at),
+        Command::FollowTag { service, digest, at } => {
+            Ok(crate::image::follow::record(state, *service, digest, *at))
+        }
         Command::CreateUser { user } => user::create(state, user),
         Command::UpdateUser { user } => user::update(state, user),
         Command::RemoveUser { name } => user::remove(state, name),
-        Command::By { user, command, at } => Ok(person::apply(state, user, command, *at)),
-        Command::Note { user, action, object, at } => Ok(person::note(state, user, action, object, *at)),
+        Command::By { user, command, at } => Ok(audited::apply(state, user, command, *at)),
+        Command::Note { user, action, object, at } => Ok(audit::note(state, user, action, object, *at)),
         Command::Plan(plan) => plan::apply(state, plan),
         Command::ReportTasks { reports, at } => Ok(report::apply(state, reports, *at)),
     }

@@ -2,22 +2,17 @@
 //!
 //! The dispatcher sends a node its whole set first and differences afterwards; it decides nothing.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use container_spec::task::DOCKER_DEFAULTS_LABEL;
 
-use crate::{
-    ids::{NodeId, ServiceId, TaskId},
-    object::{Desired, FileVersion, NetworkAddress, Sealed, Task, TaskFile, TaskSpec, TaskState},
-    one_off,
-    resources::GenericResources,
-    spec::{EndpointMode, UpdatePolicy},
-    state::State,
-};
+use crate::ids::{NodeId, ServiceId, TaskId};
+use crate::object::{Desired, FileVersion, NetworkAddress, Sealed, Task, TaskFile, TaskSpec, TaskState};
+use crate::resources::GenericResources;
+use crate::spec::{EndpointMode, UpdatePolicy, container};
+use crate::state::State;
 
 /// One task, with everything its agent needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +126,7 @@ fn is_strict(state: &State) -> bool {
 
 fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
     let stack =
-        state.stack_of(&task.spec.container).filter(|_| !one_off::is_one_off(&task.spec.container))?;
+        state.stack_of(&task.spec.container).filter(|_| !container::is_one_off(&task.spec.container))?;
     let service = state.service(&task.service);
     let name = &task.spec.service_name;
     // Compose gives up on an unhealthy service that another one waits for. An update policy asks for Swarm's verdict.
@@ -185,7 +180,7 @@ fn assignment(state: &State, task: &Task) -> Assignment {
         stack: stack_rules(state, task),
         has_docker_defaults: !is_strict(state)
             && task.spec.container.labels.get(DOCKER_DEFAULTS_LABEL).is_some_and(|value| value == "true"),
-        volumes: crate::cluster_volume::of_task(state, task).map(|volume| volume.name.clone()).collect(),
+        volumes: crate::volume::cluster::of_task(state, task).map(|volume| volume.name.clone()).collect(),
         route_ports: state.route_ports(task),
         port_timeout: state
             .service(&task.service)

@@ -4,12 +4,12 @@
 mod generic;
 mod network;
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 
-use crate::{
-    object::{Desired, Task, TaskState, UpdateState},
-    state::State,
-};
+use crate::object::{Desired, Task, TaskState, UpdateState};
+use crate::state::State;
 
 /// One broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
@@ -158,5 +158,13 @@ fn logins(state: &State, found: &mut Found) {
                 found.push(Violation { rule: "credentials are kept only while they may be needed", subject });
             }
         }
+    }
+}
+
+impl State {
+    /// Every broken invariant; empty unless there is a bug.
+    #[must_use]
+    pub fn check(&self) -> Vec<Violation> {
+        check(self)
     }
 }

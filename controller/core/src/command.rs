@@ -4,7 +4,8 @@
 //! come with a default.
 
 mod describe;
-mod plan;
+mod generation;
+pub(crate) mod plan;
 pub mod protection;
 mod report;
 mod volume;
@@ -14,16 +15,16 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    generation::Release,
-    ids::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{
-        Availability, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, StackStep, Standing,
-        SwarmChange, User, Volume, alert::AlertChange, routing::RoutingChange,
-    },
-    spec::{NetworkSpec, ServiceSpec},
-    time::Timestamp,
+use crate::generation::Release;
+use crate::ids::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId};
+use crate::object::alert::AlertChange;
+use crate::object::routing::RoutingChange;
+use crate::object::{
+    Availability, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, StackStep, Standing,
+    SwarmChange, User, Volume,
 };
+use crate::spec::{NetworkSpec, ServiceSpec};
+use crate::time::Timestamp;
 
 pub use self::{
     plan::{Change, Plan, Progress},
@@ -182,7 +183,7 @@ pub enum Command {
         strict: bool,
     },
     /// Changes how traffic between nodes is encrypted.
-    ChangeUnderlay(crate::underlay::Change),
+    ChangeUnderlay(crate::object::underlay::Change),
     /// Records where volumes of a stack are. Refused as a whole when one does not have the epoch that comes next.
     LocateVolumes {
         /// Their records.
@@ -406,14 +407,14 @@ pub enum Command {
     /// Changes the cluster's registry.
     ChangeRegistry {
         /// How.
-        change: Box<crate::registry::Change>,
+        change: Box<crate::object::registry::Change>,
         /// When.
         at: Timestamp,
     },
     /// Changes the trust rules, or what is known of signatures.
     ChangeTrust {
         /// How.
-        change: crate::trust::Change,
+        change: crate::object::trust::Change,
         /// When.
         at: Timestamp,
     },

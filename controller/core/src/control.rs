@@ -9,21 +9,15 @@ mod outage;
 mod pass;
 mod report;
 
-pub(crate) use self::lease::lease;
-
 use std::time::Duration;
 
-use crate::{
-    command::{Command, TaskStatus},
-    ids::{Ids, NodeId},
-    state::State,
-    time::Timestamp,
-};
+use crate::command::{Command, TaskStatus};
+use crate::ids::{Ids, NodeId};
+use crate::state::State;
+use crate::time::Timestamp;
 
 /// How often an agent sends a heartbeat.
 pub const HEARTBEAT: Duration = Duration::from_secs(2);
-/// How long a node counts as up after its last heartbeat.
-pub const LEASE: Duration = Duration::from_secs(6);
 /// How long a new leader waits for nodes that were up, until half of them have found it. After a power failure some hosts
 /// start later than others.
 pub const SEARCH: Duration = Duration::from_secs(60);

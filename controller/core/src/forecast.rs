@@ -1,21 +1,21 @@
 //! What a change would do if nothing fails: the cluster's own functions over a copy of the State, with agents that do
 //! at once what they are told.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::{
-    apply::{apply, carry_out},
-    cluster_volume::{self, Fences},
-    command::{Change, Command, NodeReport, TaskStatus, VolumeChange, VolumeNews, VolumeReport},
-    event::Event,
-    ids::{Ids, NodeId, ServiceId},
-    object::{Desired, Task, TaskState},
-    reconcile::{RECONCILERS, View},
-    refusal::Refusal,
-    schedule,
-    state::State,
-    time::Timestamp,
-};
+use crate::apply::{apply, carry_out};
+use crate::command::{Change, Command, NodeReport, TaskStatus, VolumeChange, VolumeNews, VolumeReport};
+use crate::event::Event;
+use crate::ids::{Ids, NodeId, ServiceId};
+use crate::object::{Desired, Task, TaskState};
+use crate::reconcile::{RECONCILERS, View};
+use crate::refusal::Refusal;
+use crate::schedule;
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::cluster::{self, Fences};
 
 /// The most moves that are foreseen.
 const MAX_MOVES: usize = 2_000;
@@ -98,7 +98,7 @@ impl Future {
     /// Takes each move that the drain of a node starts to its end.
     fn move_volumes(&mut self, node: &NodeId) {
         let at = self.now;
-        for change in cluster_volume::plan(&self.state, &mut Fences::default(), at).changes {
+        for change in cluster::plan(&self.state, &mut Fences::default(), at).changes {
             let Change::Volume(change) = change else { continue };
             let VolumeChange::StartMove { volumes, from, to, .. } = (*change).clone() else { continue };
             if from != *node {

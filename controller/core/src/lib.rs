@@ -22,33 +22,26 @@
 pub mod alerts;
 pub mod apply;
 pub mod assign;
-pub mod certificates;
 pub mod check;
-pub mod cluster_volume;
-pub mod colocation;
 pub mod command;
 pub mod control;
 pub mod convergence;
-pub mod dashboard;
 pub mod event;
 pub mod explain;
-pub mod fabric;
-pub mod floating;
-pub mod follow;
+pub mod finding;
 pub mod forecast;
 pub mod generation;
 pub mod health;
 pub mod history;
 pub mod ids;
-pub mod images;
+pub mod image;
+mod membership;
+pub mod network;
 pub mod object;
 pub mod one_off;
-pub mod peers;
-pub mod protection;
-pub mod ranges;
+pub mod placement;
 pub mod reconcile;
 pub mod refusal;
-pub mod registry;
 pub mod resources;
 pub mod rollout;
 pub mod routes;
@@ -58,37 +51,31 @@ pub mod state;
 pub mod steering;
 mod text;
 pub mod time;
-pub mod trust;
-pub mod underlay;
 pub mod volume;
 
-pub use self::{
-    apply::{apply, try_apply},
-    check::Violation,
-    command::{Change, Command, NodeReport, Plan, Progress, TaskStatus},
-    control::{Control, Input},
-    convergence::{Convergence, convergence, has_worked},
-    event::Event,
-    generation::{GENERATION, Release},
-    ids::{ClusterId, FileId, Ids, NetworkId, NodeId, ServiceId, TaskId, UserId},
-    object::{
-        ADMIN, AttachedContainer, AuditEntry, Availability, Cluster, Controller, DISK_FULL, Desired, File,
-        FileVersion, FormerRoot, INGRESS, ImageSource, Login, Network, NetworkAddress, Node, NodeDescription,
-        NodeStatus, Role, RoutePorts, Sealed, Service, Standing, Task, TaskFile, TaskSpec, TaskState, Token,
-        UpdateState, UpdateStatus, User, UserRole, Volume,
-    },
-    object::{
-        Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,
-        StackRevision, StackService, StackState, StackStep, is_of_stack,
-    },
-    ranges::NetworkPools,
-    refusal::Refusal,
-    resources::{GenericResources, Resources, Units},
-    spec::{
-        AddressPool, ContainerSpec, EndpointMode, FailureAction, FileKind, Logging, Mode, NetworkSpec,
-        Options, Order, Placement, PortMode, Protocol, PublishedPort, RestartCondition, RestartPolicy,
-        Schedule, ServiceFile, ServiceNetwork, ServiceSpec, SpecError, Strategy, Subnet, UpdatePolicy,
-    },
-    state::{State, Usage},
-    time::{Clock, Timestamp},
+pub use self::apply::{apply, try_apply};
+pub use self::check::Violation;
+pub use self::command::{Change, Command, NodeReport, Plan, Progress, TaskStatus};
+pub use self::control::{Control, Input};
+pub use self::convergence::{Convergence, convergence, has_worked};
+pub use self::event::Event;
+pub use self::generation::{GENERATION, Release};
+pub use self::ids::{ClusterId, FileId, Ids, NetworkId, NodeId, ServiceId, TaskId, UserId};
+pub use self::network::ranges::NetworkPools;
+pub use self::object::{
+    ADMIN, Action, AttachedContainer, AuditEntry, Availability, Cluster, Controller, DISK_FULL, Dependency,
+    Desired, Difference, File, FileVersion, FormerRoot, ImageSource, Login, Network, NetworkAddress, Node,
+    NodeDescription, NodeStatus, Role, Rollout, RoutePorts, STACK_LABEL, Sealed, Service, Stack,
+    StackContent, StackNetwork, StackRevision, StackService, StackState, StackStep, Standing, Task, TaskFile,
+    TaskSpec, TaskState, Token, UpdateState, UpdateStatus, User, UserRole, Volume, is_of_stack,
 };
+pub use self::refusal::Refusal;
+pub use self::resources::{GenericResources, Resources, Units};
+pub use self::spec::network::INGRESS;
+pub use self::spec::{
+    AddressPool, ContainerSpec, EndpointMode, FailureAction, FileKind, Logging, Mode, NetworkSpec, Options,
+    Order, Placement, PortMode, Protocol, PublishedPort, RestartCondition, RestartPolicy, Schedule,
+    ServiceFile, ServiceNetwork, ServiceSpec, SpecError, Strategy, Subnet, UpdatePolicy,
+};
+pub use self::state::{State, Usage};
+pub use self::time::{Clock, Timestamp};

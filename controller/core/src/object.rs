@@ -3,41 +3,43 @@
 pub mod acme;
 pub mod alert;
 mod audit;
-mod cluster;
+pub mod cluster;
 pub mod cluster_volume;
 mod container;
 mod controller;
+pub mod dashboard;
 mod file;
 mod network;
 mod node;
 pub mod protection;
+pub mod registry;
 pub mod routing;
 mod service;
-mod source;
+pub(crate) mod source;
 mod stack;
 mod swarm;
-mod task;
+pub(crate) mod task;
 mod token;
+pub mod trust;
+pub mod underlay;
 mod user;
-mod volume;
+pub mod volume;
 
-pub use self::{
-    audit::AuditEntry,
-    cluster::{ABSENCE, Cluster, FormerRoot},
-    container::AttachedContainer,
-    controller::{Controller, Standing},
-    file::{File, FileVersion, TaskFile},
-    network::{INGRESS, INGRESS_OPTION, Network, NetworkAddress},
-    node::{Availability, DISK_FULL, Node, NodeDescription, NodeStatus},
-    service::{CanaryStatus, HISTORY, PreviousSpec, Revision, Service, UpdateState, UpdateStatus},
-    source::{ImageSource, Login, Sealed},
-    stack::{
-        Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,
-        StackRevision, StackService, StackState, StackStep, is_of_stack,
-    },
-    swarm::{Swarm, SwarmChange, SwarmNetworks, SwarmToken},
-    task::{Attempts, Desired, RoutePorts, Task, TaskSpec, TaskState},
-    token::{Role, Token},
-    user::{ADMIN, RoleError, User, UserRole},
-    volume::Volume,
+pub use self::audit::AuditEntry;
+pub use self::cluster::{ABSENCE, Cluster, FormerRoot};
+pub use self::container::AttachedContainer;
+pub use self::controller::{Controller, Standing};
+pub use self::file::{File, FileVersion, TaskFile};
+pub use self::network::{Network, NetworkAddress};
+pub use self::node::{Availability, DISK_FULL, Node, NodeDescription, NodeStatus};
+pub use self::service::{CanaryStatus, HISTORY, PreviousSpec, Revision, Service, UpdateState, UpdateStatus};
+pub use self::source::{ImageSource, Login, Sealed};
+pub use self::stack::{
+    Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork, StackRevision,
+    StackService, StackState, StackStep, is_of_stack,
 };
+pub use self::swarm::{Swarm, SwarmChange, SwarmNetworks, SwarmToken};
+pub use self::task::{Attempts, Desired, RoutePorts, Task, TaskSpec, TaskState};
+pub use self::token::{Role, Token};
+pub use self::user::{ADMIN, RoleError, User, UserRole};
+pub use self::volume::Volume;

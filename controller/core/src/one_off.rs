@@ -10,27 +10,22 @@ mod place;
 
 use std::collections::BTreeMap;
 
-use container_spec::{
-    health::Healthcheck,
-    mount::{Kind, Mount},
-    placeholder,
-    task::{DOCKER_DEFAULTS_LABEL, TaskOptions},
+use container_spec::health::Healthcheck;
+use container_spec::mount::{Kind, Mount};
+use container_spec::placeholder;
+use container_spec::task::{DOCKER_DEFAULTS_LABEL, TaskOptions};
+
+use crate::ids::ServiceId;
+use crate::object::{STACK_LABEL, Service, Task, is_of_stack};
+use crate::resources::Resources;
+use crate::spec::container::{LABEL, is_one_off};
+use crate::spec::{
+    ContainerSpec, EndpointMode, Logging, Mode, RestartCondition, RestartPolicy, ServiceNetwork, ServiceSpec,
 };
+use crate::state::State;
 
 pub use self::place::{Place, place, slot_volumes};
-use crate::{
-    ids::ServiceId,
-    object::{STACK_LABEL, Service, Task, is_of_stack},
-    resources::Resources,
-    spec::{
-        ContainerSpec, EndpointMode, Logging, Mode, RestartCondition, RestartPolicy, ServiceNetwork,
-        ServiceSpec,
-    },
-    state::State,
-};
 
-/// Marks a one-off job and its container. Its value is the name of the origin.
-pub const LABEL: &str = "roadstead.one-off";
 /// A label of the job. Its value is the ID of the task that may start.
 pub const START_LABEL: &str = "roadstead.one-off.start";
 
@@ -46,12 +41,6 @@ pub struct Overrides {
     pub terminal: bool,
     /// Its standard input stays open.
     pub stdin: bool,
-}
-
-/// Whether this is the container of a one-off job.
-#[must_use]
-pub fn is_one_off(container: &ContainerSpec) -> bool {
-    container.labels.contains_key(LABEL)
 }
 
 /// Whether the client has told this task of a one-off job to start.

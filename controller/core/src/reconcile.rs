@@ -18,22 +18,10 @@ pub mod update;
 pub mod volumes;
 
 pub use self::slot::View;
-use crate::{command::Change, ids::Ids, time::Timestamp};
 
-/// What a reconciler decided about one service.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outcome {
-    /// In the order they are to be carried out.
-    pub changes: Vec<Change>,
-    /// When it has to look again although nothing was touched.
-    pub due: Option<Timestamp>,
-}
-
-impl Outcome {
-    pub(crate) fn look_again(&mut self, at: Timestamp) {
-        self.due = Some(self.due.map_or(at, |due| due.min(at)));
-    }
-}
+use crate::command::plan::Outcome;
+use crate::ids::Ids;
+use crate::time::Timestamp;
 
 /// A reconciler of services.
 pub type Reconciler = fn(&View, Timestamp, &mut Ids) -> Outcome;

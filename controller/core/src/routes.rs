@@ -1,23 +1,26 @@
 //! The cluster's routes as routers serve them: which nodes are routers, how services share an address, which tasks get
 //! requests, and where each host's certificate is to come from.
 
+pub(crate) mod apply;
+pub mod certificates;
+pub mod floating;
+pub(crate) mod health;
 mod ports;
 
 use core::net::SocketAddr;
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use container_spec::route::{Route, Tls, covers};
 
+use crate::ids::{NetworkId, NodeId};
+use crate::object::dashboard::DashboardUrl;
+use crate::object::routing::{Issuer, Routing};
+use crate::object::{Service, Task, User};
+use crate::spec::{FileKind, PublishedPort, ServiceSpec};
+use crate::state::State;
+
 pub use self::ports::PortState;
-use crate::{
-    ids::{NetworkId, NodeId},
-    object::{
-        Service, Task, User,
-        routing::{Issuer, Routing},
-    },
-    spec::{FileKind, PublishedPort, ServiceSpec},
-    state::State,
-};
 
 /// One service's part in an address.
 #[derive(Clone, Copy, Debug)]
@@ -175,12 +178,6 @@ pub fn files(route: &Route) -> impl Iterator<Item = (FileKind, &String)> {
     secrets.chain(route.configs().map(|name| (FileKind::Config, name)))
 }
 
-/// Name and port of the service that a route names for its forward authentication.
-#[must_use]
-pub fn auth_service(route: &Route) -> Option<(&str, u16)> {
-    route.options.forward_auth.as_ref()?.service()
-}
-
 impl Share<'_> {
     /// Where its tasks listen.
     #[must_use]
@@ -248,5 +245,15 @@ pub fn issuer(state: &State, tls: &Tls) -> Issuer {
         }
         Tls::Acme if !directory.is_empty() => Issuer::Acme(directory.clone()),
         Tls::Acme | Tls::Internal | Tls::Off => Issuer::Internal,
+    }
+}
+
+impl State {
+    /// The dashboards of the current controllers, by host name.
+    #[must_use]
+    pub fn dashboards(&self) -> BTreeMap<&str, &DashboardUrl> {
+        let current =
+            self.routing.dashboards.iter().filter(|(number, _)| self.controller(**number).is_some());
+        current.map(|(_, url)| (url.host.as_str(), url)).collect()
     }
 }

@@ -4,32 +4,29 @@
 //! revision of a service are alike, so they are placed as a group. Tasks of services that are everywhere have their
 //! node already; whether it takes them is asked here, too.
 
-mod ability;
 mod balance;
 mod choose;
 mod data;
-mod filter;
-mod problem;
+pub(crate) mod filter;
+pub(crate) mod problem;
 mod turn;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
-pub use self::ability::Ability;
-pub(crate) use self::filter::unavailability;
-pub use self::{balance::misplaced, filter::Reason, turn::turns};
-use self::{
-    choose::place_group,
-    filter::{first_reason, summary},
-    problem::{Need, Problem},
-};
-use crate::{
-    cluster_volume::group::Group,
-    command::Change,
-    ids::NodeId,
-    object::{Node, Service, Task, TaskSpec},
-    state::State,
-    time::Timestamp,
-};
+use self::choose::place_group;
+use self::filter::{first_reason, summary};
+use self::problem::{Need, Problem};
+use crate::command::Change;
+use crate::ids::NodeId;
+use crate::object::{Node, Service, Task, TaskSpec};
+use crate::placement::{Reason, unavailability};
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::cluster::group::Group;
+
+pub use self::balance::misplaced;
+pub use self::turn::turns;
 
 /// How many waiting tasks one pass searches for updates.
 const MAX_SEARCHED: usize = 20_000;

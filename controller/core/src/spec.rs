@@ -2,18 +2,18 @@
 
 mod compose;
 pub mod constraint;
-mod container;
+pub mod container;
 mod file;
-mod image;
+pub mod image;
 mod logging;
 mod mode;
-mod network;
+pub mod network;
 mod options;
 pub mod placement;
-mod restart;
+pub(crate) mod restart;
 mod schedule;
 mod service;
-mod steering;
+pub(crate) mod steering;
 pub mod subnet;
 mod update;
 mod validate;

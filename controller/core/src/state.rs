@@ -5,8 +5,9 @@
 //! [`State::check`] compares them with the tables.
 
 mod address;
-mod audit;
+pub(crate) mod audit;
 mod dump;
+mod generation;
 mod generic;
 mod index;
 mod query;
@@ -14,24 +15,27 @@ mod stack;
 mod verify;
 mod volume;
 
-use std::{fmt, sync::Arc};
+use std::fmt;
+use std::sync::Arc;
 
 use rpds::RedBlackTreeMapSync;
 use serde::{Deserialize, Serialize};
 
+use crate::ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId};
+use crate::object::alert::Alerting;
+use crate::object::cluster_volume::ClusterVolume;
+use crate::object::protection::Protection;
+use crate::object::registry::Registry;
+use crate::object::routing::Routing;
+use crate::object::source::Followed;
+use crate::object::trust::Trust;
+use crate::object::{
+    AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User, Volume,
+};
+use crate::time::Timestamp;
+
 pub use self::index::Usage;
 pub(crate) use self::index::{EVERYWHERE, Index, ports_held};
-use crate::{
-    follow::Followed,
-    ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
-    object::{
-        AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User,
-        Volume, alert::Alerting, cluster_volume::ClusterVolume, protection::Protection, routing::Routing,
-    },
-    registry::Registry,
-    time::Timestamp,
-    trust::Trust,
-};
 
 pub(crate) type Table<K, V> = RedBlackTreeMapSync<K, Arc<V>>;
 

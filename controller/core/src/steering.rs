@@ -13,27 +13,24 @@ mod canary;
 mod drain;
 mod load;
 
-use std::collections::BTreeSet;
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use container_spec::autoscale::Metric;
 
-pub use self::load::{CanaryCounts, RouteLoad, Sample, TaskLoad};
-use self::{autoscale::Autoscaler, canary::Trial, load::Samples};
-use crate::{
-    command::Command,
-    ids::{NodeId, ServiceId, TaskId},
-    object::{Node, Service},
-    state::State,
-    time::Timestamp,
-};
+use self::autoscale::Autoscaler;
+use self::canary::Trial;
+use self::load::Samples;
+use crate::command::Command;
+use crate::ids::{NodeId, ServiceId, TaskId};
+use crate::object::{Node, Service};
+use crate::state::State;
+use crate::time::Timestamp;
 
-/// The first generation of controllers and agents that knows autoscaling and canaries.
-pub const GENERATION: u32 = 10;
+pub use self::load::{CanaryCounts, RouteLoad, Sample, TaskLoad};
+
 /// Between two steps, and two queries to a node.
 pub const INTERVAL: Duration = Duration::from_secs(2);
-/// A load within this fraction of the target changes nothing.
-pub(crate) const TOLERANCE: f64 = 0.1;
 /// An older sample is missing data.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(10);
 
@@ -118,7 +115,8 @@ impl Steering {
         }
         self.stepped_at = now;
         self.samples.expire(now);
-        let older_router = routers(state).find(|node| node.description.agent_generation < GENERATION);
+        let older_router =
+            routers(state).find(|node| node.description.agent_generation < crate::generation::STEERING);
         let mut commands = Vec::new();
         for service in state.services() {
             if service.spec.is_asleep() {

@@ -3,32 +3,32 @@
 //! The tasks of a stack run where their volumes and host paths are, or wait. A volume gets its node when its first task
 //! is placed (`schedule/data.rs`), when a deploy finds it on a node (`volume/survey.rs`), or, if it is older than its
 //! record, from the tasks that have it ([`locate`]). Other services keep Swarm's meaning, in which each node has its own
-//! volume of a name; their slots only prefer the node that they were on. A [cluster volume](crate::cluster_volume)
+//! volume of a name; their slots only prefer the node that they were on. A [cluster volume](self::cluster)
 //! pins the tasks of any service.
 
+pub(crate) mod apply;
+pub mod cluster;
+pub mod colocation;
 pub mod group;
+pub(crate) mod health;
 pub mod plan;
+pub mod protection;
 pub mod survey;
 pub mod users;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
 
-use container_spec::{
-    mount::{Kind, Mount, Storage},
-    placeholder,
-};
+use container_spec::mount::{Kind, Mount, Storage};
+use container_spec::placeholder;
 
-use crate::{
-    cluster_volume,
-    ids::NodeId,
-    object::{Node, STACK_LABEL, Service, Task, TaskSpec, TaskState, Volume},
-    spec::Options,
-    state::State,
-};
+use self::cluster::remedy;
+use crate::ids::NodeId;
+use crate::object::volume::title;
+use crate::object::{Node, STACK_LABEL, Service, Task, TaskSpec, TaskState, Volume};
+use crate::spec::Options;
+use crate::state::State;
 
 /// A named volume or host path, as one slot of a service mounts it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,12 +51,6 @@ impl Source<'_> {
     pub fn can_be_claimed(&self) -> bool {
         self.pins() && (self.mount.kind == Kind::Volume || !self.mount.read_only)
     }
-}
-
-/// `volume shop_db`, `path /srv/media`.
-#[must_use]
-pub fn title(name: &str) -> String {
-    format!("{} {name}", if name.starts_with('/') { "path" } else { "volume" })
 }
 
 /// The mounts of a slot that hold data. Those whose names differ by node or task are nobody's to find again.
@@ -179,11 +173,11 @@ pub fn locate(state: &State, stack: &str, name: &str) -> Option<Arc<Volume>> {
 #[must_use]
 pub fn pinning(state: &State, service: &Service, spec: &TaskSpec, slot: u32) -> Vec<Arc<Volume>> {
     let Some(stack) = pinning_stack(state, service, spec) else {
-        let owned = cluster_volume::of_slot(state, spec, slot).filter(|_| !service.spec.mode.is_global());
+        let owned = cluster::of_slot(state, spec, slot).filter(|_| !service.spec.mode.is_global());
         return owned.map(|volume| Arc::new(volume.placement(""))).collect();
     };
     let mut volumes = of_slot(state, stack, &spec.service_name, &spec.options, slot);
-    let mut of_group = crate::colocation::volumes(state, &service.spec).unwrap_or_default();
+    let mut of_group = colocation::volumes(state, &service.spec).unwrap_or_default();
     of_group.retain(|volume| !volumes.contains(volume));
     volumes.append(&mut of_group);
     volumes
@@ -330,8 +324,8 @@ pub fn whereabouts(state: &State, volume: &Volume) -> String {
     let place = format!("{} is on {}", volume.title(), volume.place());
     let nodes: Vec<_> = volume.nodes.keys().filter_map(|id| state.node(id)).collect();
     match nodes.as_slice() {
-        [] => format!("{}; {}", loss(volume), cluster_volume::remedy::remedy(state, &volume.name)),
-        [node] => match crate::schedule::unavailability(node) {
+        [] => format!("{}; {}", loss(volume), remedy::remedy(state, &volume.name)),
+        [node] => match crate::placement::unavailability(node) {
             Some(reason) => format!("{place}, which {}", reason.summary()),
             None => place,
         },

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use controller_base::clock::clock;
 use controller_ca::node_client::{Destination, Ways};
-use controller_core::{Command, NodeDescription, NodeId, underlay};
+use controller_core::{Command, NodeDescription, NodeId, generation};
 use controller_overlay::node_health::Observation;
 use parking_lot::Mutex;
 
@@ -26,7 +26,7 @@ pub(crate) fn complete(
     source: Option<IpAddr>,
     local: &str,
 ) {
-    if description.agent_generation < underlay::GENERATION {
+    if description.agent_generation < generation::UNDERLAY {
         return;
     }
     let is_own = |source: &IpAddr| {
@@ -51,7 +51,7 @@ pub(crate) async fn watch(context: &Context, id: NodeId, observation: &Mutex<Obs
             .store
             .state()
             .node(&id)
-            .filter(|node| node.description.agent_generation >= underlay::GENERATION)
+            .filter(|node| node.description.agent_generation >= generation::UNDERLAY)
             .cloned()
     };
     let mut failures = 0_u32;

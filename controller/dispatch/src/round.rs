@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use controller_core::State;
-use controller_core::fabric::FabricChanges;
-use controller_core::images::{self, ClusterImages, cluster_images};
+use controller_core::image::distribution::{self, ClusterImages, cluster_images};
+use controller_core::network::fabric::FabricChanges;
 
 /// From how many earlier versions a round keeps the changes.
 const MAX_VERSIONS: usize = 8;
@@ -33,7 +33,7 @@ impl Round {
         if newest.version() != self.state.version() {
             self.changes.clear();
         }
-        if images::may_differ(&self.state, &newest) {
+        if distribution::may_differ(&self.state, &newest) {
             let found = cluster_images(&newest);
             if found != *self.images {
                 self.images = Arc::new(found);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use controller_api::Observer as _;
 use controller_api::finding::to_wire;
 use controller_base::clock::clock;
-use controller_core::State;
-use controller_core::health::{self, Observed, Traffic};
+use controller_core::finding::{Observed, Traffic};
+use controller_core::{State, health};
 use proto::v1;
 
 use crate::Context;

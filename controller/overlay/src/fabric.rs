@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use controller_api::convert::{spec, underlay};
-use controller_core::fabric::{FabricDiff, FabricName, FabricNode, FabricService, FabricTask};
+use controller_core::network::fabric::{FabricDiff, FabricName, FabricNode, FabricService, FabricTask};
 use controller_core::{Network, NetworkAddress, PublishedPort};
 use proto::v1;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use controller_api::{convert, finding};
 use controller_base::clock::clock;
 use controller_consensus::store::Store;
-use controller_core::underlay::{self, NodeHealth};
-use controller_core::{NodeId, State, health};
+use controller_core::finding::NodeHealth;
+use controller_core::{NodeId, State, generation, health};
 use parking_lot::Mutex;
 use proto::v1::{self, node_path};
 use tokio::time::{Instant, sleep};
@@ -85,7 +85,7 @@ pub async fn describe(
     let node = store.state().node(&id).cloned();
     let will_report = node
         .as_ref()
-        .is_some_and(|node| node.is_ready() && node.description.agent_generation >= underlay::GENERATION);
+        .is_some_and(|node| node.is_ready() && node.description.agent_generation >= generation::UNDERLAY);
     let began = Instant::now();
     while wait && will_report && began.elapsed() < CHECK_TIMEOUT && !observe().is_complete(&store.state()) {
         sleep(POLL).await;

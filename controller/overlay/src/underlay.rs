@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use controller_ca::node_client::Destination;
-use controller_core::underlay::{self, Encryption, Settings};
+use controller_core::generation;
+use controller_core::network::underlay;
+use controller_core::object::underlay::{Encryption, Settings};
 use futures::{StreamExt as _, stream};
 use proto::v1::AnnounceControllersRequest;
 use proto::v1::node_link_client::NodeLinkClient;
@@ -70,7 +72,7 @@ async fn announce(context: &Context) {
 
 fn silent_nodes(context: &Context, own: &str) -> Vec<Destination> {
     let state = context.store.state();
-    let current = state.nodes().filter(|node| node.description.agent_generation >= underlay::GENERATION);
+    let current = state.nodes().filter(|node| node.description.agent_generation >= generation::UNDERLAY);
     let silent: Vec<_> = current.filter(|node| !context.observations.has_session(&node.id)).collect();
     // The node on this host has moved with it.
     let beside =

@@ -1,7 +1,7 @@
 //! Tokens of the cluster's registry.
 
 use controller_core::State;
-use controller_core::registry::{Access, Token};
+use controller_core::object::registry::{Access, Token};
 use proto::v1::{self, RegistryAccess};
 
 pub fn registry_access(access: RegistryAccess) -> Access {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use controller_api::convert;
 use controller_ca::Ca;
-use controller_core::images::ClusterImages;
-use controller_core::registry::Settings;
+use controller_core::image::distribution::ClusterImages;
+use controller_core::object::registry::Settings;
 use controller_core::{NodeId, State};
 use proto::v1;
 use sha2::{Digest as _, Sha256};

@@ -9,11 +9,10 @@ use std::time::Duration;
 use container_spec::image::with_digest;
 use controller_api::error::ApiError;
 use controller_ca::node_client::Destination;
-use controller_core::peers::CLUSTER;
+use controller_core::image::distribution;
+use controller_core::spec::image::CLUSTER;
 use controller_core::spec::{is_digest, registry};
-use controller_core::{
-    ImageSource, Node, Service, ServiceId, ServiceSpec, State, TaskSpec, images, schedule,
-};
+use controller_core::{ImageSource, Node, Service, ServiceId, ServiceSpec, State, TaskSpec, schedule};
 use proto::v1;
 use tokio::time::timeout;
 
@@ -108,12 +107,12 @@ pub async fn source(context: &Context, asked: Asked<'_>) -> Result<(ImageSource,
                     wanted.container.set_architectures(&found.architectures);
                 }
                 // With a digest here, tasks get the image from other nodes. One that a user merely names is not enough.
-                let is_shown = found.confirmed || images::public_twin(&state, image).is_some();
+                let is_shown = found.confirmed || distribution::public_twin(&state, image).is_some();
                 digest = Some(found.digest).filter(|_| !is_pinned || is_shown && same.is_none());
             }
             Err(failure) if !is_pinned => {
                 if let Some(twin) =
-                    images::public_twin(&state, image).filter(|_| failure.is_outage && same.is_none())
+                    distribution::public_twin(&state, image).filter(|_| failure.is_outage && same.is_none())
                 {
                     wanted.container.architectures.clone_from(&twin.container.architectures);
                     digest.clone_from(&twin.digest);
@@ -177,7 +176,7 @@ pub async fn resolve(
 /// holders of a distributed image have all its variants.
 pub(crate) fn candidates(state: &State, wanted: &ServiceSpec) -> Vec<Arc<Node>> {
     if registry(&wanted.container.image) == CLUSTER {
-        return images::holders_first(state).into_iter().cloned().collect();
+        return distribution::holders_first(state).into_iter().cloned().collect();
     }
     let mut spec = TaskSpec { container: wanted.container.clone(), ..TaskSpec::default() };
     spec.container.architectures.clear();

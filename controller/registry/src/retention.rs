@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use controller_base::clock::clock;
 use controller_core::Command;
-use controller_core::registry::retention;
+use controller_core::image::registry::retention;
 use tokio::time::sleep;
 
 use crate::Context;

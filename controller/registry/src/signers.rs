@@ -3,7 +3,7 @@
 use container_spec::trust::Signer;
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
-use controller_core::{Command, trust};
+use controller_core::Command;
 
 use crate::Context;
 
@@ -13,7 +13,7 @@ pub(crate) async fn record_signers(
     image: String,
     signers: Vec<Signer>,
 ) -> Result<(), ApiError> {
-    let change = trust::Change::Verified(image, signers);
+    let change = controller_core::object::trust::Change::Verified(image, signers);
     context.store.propose_checked(Command::ChangeTrust { change, at: clock() }).await?;
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! Certificates of routes. The leader issues them from the internal CA, copies them from secrets or orders them by ACME,
-//! and renews them. `controller_core::certificates` decides what to do from the State, which also holds the open orders,
+//! and renews them. `controller_core::routes::certificates` decides what to do from the State, which also holds the open orders,
 //! so a new leader goes on where the old one stopped.
 
 mod account;
@@ -20,10 +20,10 @@ use container_spec::route::Tls;
 use controller_base::clock::clock;
 use controller_ca::Ca;
 use controller_consensus::store::{ProposeError, Store, settled};
-use controller_core::certificates::account::Registration;
-use controller_core::certificates::attempt::Attempt;
-use controller_core::certificates::{self, Chore, Host, ORDERS_GENERATION};
 use controller_core::object::routing::Issuer;
+use controller_core::routes::certificates::account::Registration;
+use controller_core::routes::certificates::attempt::Attempt;
+use controller_core::routes::certificates::{self, Chore, Host, ORDERS_GENERATION};
 use controller_core::{Refusal, State};
 use tokio::task::{AbortHandle, JoinSet};
 

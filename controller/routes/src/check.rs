@@ -5,6 +5,7 @@
 use container_spec::route::{MAX_CLUSTER_BYTES, MAX_FILE_BYTES, Route, Tls, check_users, traefik};
 use controller_api::error::ApiError;
 use controller_ca::{Ca, file_value};
+use controller_core::object::routing;
 use controller_core::routes::{self, Share};
 use controller_core::{FileKind, ServiceSpec, State};
 use rustls::pki_types::CertificateDer;
@@ -43,7 +44,7 @@ pub fn check(ca: &Ca, live: &State, planned: &State, spec: &ServiceSpec) -> Resu
 }
 
 fn asks_itself(spec: &ServiceSpec, route: &Route) -> bool {
-    routes::auth_service(route).is_some_and(|(name, _)| name == spec.name)
+    routing::auth_service(route).is_some_and(|(name, _)| name == spec.name)
 }
 
 /// A cluster that is over a limit may stay so, but not grow.
@@ -105,7 +106,7 @@ fn has_certificate(text: &str) -> Result<(), String> {
 
 /// Why routers cannot reach the service that a route names for its forward authentication.
 fn auth_problem(state: &State, route: &Route) -> Option<String> {
-    let (name, _) = routes::auth_service(route)?;
+    let (name, _) = routing::auth_service(route)?;
     let Some(service) = state.service_by_name(name) else {
         return Some(format!("forward-auth names service {name}, which does not exist"));
     };
@@ -139,7 +140,7 @@ pub(crate) fn target_error(ca: &Ca, state: &State, share: &Share<'_>) -> String 
         Some(task.message.clone())
     };
     let without_auth = || {
-        let (name, port) = routes::auth_service(route)?;
+        let (name, port) = routing::auth_service(route)?;
         let is_down = routes::targets(state, state.service_by_name(name)?, port).is_empty();
         is_down.then(|| format!("service {name}, which forward-auth names, has no ready task"))
     };

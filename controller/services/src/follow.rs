@@ -1,11 +1,11 @@
-//! Rolls out the new digests of tags that services follow, on the leader. `controller_core::follow` decides.
+//! Rolls out the new digests of tags that services follow, on the leader. `controller_core::image::follow` decides.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use controller_base::clock::clock;
-use controller_core::follow::{self, Step};
+use controller_core::image::follow::{self, Step};
 use controller_core::{Command, ImageSource, Service, ServiceId, State};
 use futures::StreamExt as _;
 use parking_lot::Mutex;

@@ -18,7 +18,7 @@ use controller_ca::Ca;
 use controller_ca::node_client::NodeClients;
 use controller_consensus::store::Store;
 use controller_core::NetworkPools;
-use controller_core::health::Observed;
+use controller_core::finding::Observed;
 use proto::v1;
 
 use self::follow::FollowProblems;

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use container_spec::mount::cluster::{Backup, Retention};
 use controller_api::convert;
-use controller_core::cluster_volume::group::Groups;
-use controller_core::cluster_volume::problems::problems;
-use controller_core::cluster_volume::{self, Role, owner, remedy};
 use controller_core::command::{VolumeNews, VolumeReport};
 use controller_core::object::cluster_volume::{ClusterVolume, MovePhase, Origin, Pending};
-use controller_core::volume::users;
-use controller_core::{NodeId, SpecError, State, Timestamp, protection};
+use controller_core::volume::cluster::group::{self, Groups};
+use controller_core::volume::cluster::problems::problems;
+use controller_core::volume::cluster::{self, Role, owner, remedy};
+use controller_core::volume::{protection, users};
+use controller_core::{NodeId, SpecError, State, Timestamp};
 use proto::v1::volume_report::Kind;
 use proto::v1::{self, volume_assignment};
 
@@ -42,14 +42,13 @@ pub fn shown(
         is_node_ready: is_ready(node),
     });
     let is_cleaning = |node: &&NodeId| {
-        cluster_volume::role(state, volume, node) == Some(Role::Remove)
+        cluster::role(state, volume, node) == Some(Role::Remove)
             && is_ready(node)
             && volume.copies.get(*node).is_some_and(|copy| copy.error.is_empty())
     };
     let group = volume.holder.and_then(|holder| groups.find(&holder, &volume.name));
-    let mounts = |user: &&cluster_volume::group::User<'_>| {
-        cluster_volume::of_slot(state, &user.service.template, user.slot)
-            .any(|other| other.name == volume.name)
+    let mounts = |user: &&group::User<'_>| {
+        cluster::of_slot(state, &user.service.template, user.slot).any(|other| other.name == volume.name)
     };
     let users = group.into_iter().flat_map(|group| &group.users).filter(mounts);
     let mut services: Vec<String> = users.map(|user| user.service.spec.name.clone()).collect();
@@ -91,7 +90,7 @@ pub fn shown(
                 .unwrap_or_default(),
             _ => volume.holder_name.clone(),
         },
-        is_lost: cluster_volume::is_gone(state, volume),
+        is_lost: cluster::is_gone(state, volume),
         is_removed: volume.holder.is_none(),
         cleaning_nodes: volume.copies.keys().filter(is_cleaning).map(name_of).collect(),
     }
@@ -112,7 +111,7 @@ pub fn volume_assignments(state: &State, node: &NodeId) -> v1::VolumeAssignments
 }
 
 fn assignment(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<v1::VolumeAssignment> {
-    let role = cluster_volume::role(state, volume, node)?;
+    let role = cluster::role(state, volume, node)?;
     let moving = volume.moving.as_ref().filter(|moving| role == Role::Holder || moving.to == *node);
     let mut group =
         moving.filter(|_| role != Role::Holder).map_or(&volume.group, |moving| &moving.volumes).clone();
@@ -186,8 +185,7 @@ fn for_holder(state: &State, volume: &ClusterVolume, mut told: v1::VolumeAssignm
         }
         _ => {}
     }
-    let readers =
-        volume.copies.keys().filter(|node| cluster_volume::role(state, volume, node) == Some(Role::Copy));
+    let readers = volume.copies.keys().filter(|node| cluster::role(state, volume, node) == Some(Role::Copy));
     let kept =
         volume.copies.values().map(|copy| copy.snapshot.clone()).filter(|snapshot| !snapshot.is_empty());
     v1::VolumeAssignment {
@@ -231,8 +229,7 @@ fn backup(state: &State, volume: &ClusterVolume, wanted: &Backup) -> v1::Assigne
         after: wanted.after.clone(),
         service: wanted.service.clone(),
         is_idle: has_hooks
-            && !cluster_volume::services_mounting(state, &volume.name)
-                .any(|service| service.spec.replicas > 0),
+            && !cluster::services_mounting(state, &volume.name).any(|service| service.spec.replicas > 0),
         is_restored: volume.trash_before_epoch != 0,
         ..repository(wanted, &volume.name, keeps_all)
     }

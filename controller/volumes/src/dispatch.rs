@@ -8,7 +8,8 @@ use controller_ca::Ca;
 use controller_ca::identity::known_node;
 use controller_core::command::VolumeChange;
 use controller_core::command::protection::ProtectionChange;
-use controller_core::{Command, NodeId, State, cluster_volume, try_apply};
+use controller_core::volume::cluster;
+use controller_core::{Command, NodeId, State, try_apply};
 use controller_registry::grant::{self, Grant};
 use controller_registry::login;
 use proto::v1::volume_assignment::Role;
@@ -47,8 +48,7 @@ impl Told {
 fn add_grants(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
     for wanted in volume.r#move.iter_mut().flat_map(|moving| &mut moving.images).chain(&mut volume.images) {
         wanted.auth = grant::login_for(ca, state, &wanted.image).or(wanted.auth.take());
-        let mut templates =
-            cluster_volume::services_mounting(state, &volume.name).map(|service| &service.template);
+        let mut templates = cluster::services_mounting(state, &volume.name).map(|service| &service.template);
         if templates.any(|template| template.digest.is_some() && template.image() == wanted.image) {
             wanted.grant = Grant::image(&wanted.image).seal(ca);
         }
@@ -67,7 +67,7 @@ fn lend(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
     }
     let images = volume.r#move.as_mut().map_or(&mut volume.images, |moving| &mut moving.images);
     let mut seen = BTreeSet::new();
-    for service in cluster_volume::services_mounting(state, &volume.name) {
+    for service in cluster::services_mounting(state, &volume.name) {
         let template = &service.template;
         let login = service.login_for(template);
         let auth = login.and_then(|login| login::open(ca, &service.id, &template.container.image, login));
@@ -112,7 +112,7 @@ impl VolumeReports for Context {
         }
         let state = self.store.state();
         let grant = |asked: v1::VolumeLease| {
-            let lease = cluster_volume::lease(&state, &node, &asked.name, asked.id, asked.epoch)?;
+            let lease = cluster::lease(&state, &node, &asked.name, asked.id, asked.epoch)?;
             Some(v1::VolumeLease { lease_ms: milliseconds(lease), ..asked })
         };
         let granted = request.into_inner().leases.into_iter().filter_map(grant).collect();

@@ -21,7 +21,8 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::{Ca, CaError, file_value};
 use controller_core::command::protection::ProtectionChange;
-use controller_core::{Command, Sealed, State, protection, try_apply};
+use controller_core::volume::protection;
+use controller_core::{Command, Sealed, State, try_apply};
 use proto::v1;
 
 use crate::Context;

@@ -1,6 +1,7 @@
 //! What the session of an agent does: finds who leads, registers, beats, takes assignments and sends reports.
 
-use controller_core::{DISK_FULL, NodeDescription, Resources, Task, underlay};
+use agent_task::status::Status;
+use controller_core::{DISK_FULL, NodeDescription, Resources, Task, generation};
 use proto::v1::{Assignments, Report, TaskState, VolumeAssignments};
 
 use super::{Agent, Entry};
@@ -9,7 +10,6 @@ use crate::network::Place;
 use crate::queue::{MS, SECOND};
 use crate::wire::Line;
 use crate::world::World;
-use agent_task::status::Status;
 
 /// The most statuses in one message.
 const BATCH_MAX: usize = 1000;
@@ -51,7 +51,7 @@ impl World {
         let member_life = self.members[member].life;
         self.lines.insert(line, Line::new(host, member, member_life, node));
         let disk_percent = if self.hosts[host].full { DISK_FULL } else { 0 };
-        let agent_generation = if self.plan.moves_data { underlay::GENERATION } else { 0 };
+        let agent_generation = if self.plan.moves_data { generation::UNDERLAY } else { 0 };
         let description = NodeDescription {
             disk_percent,
             agent_generation,

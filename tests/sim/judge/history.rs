@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use controller_core::cluster_volume::{failover, group::Groups};
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::{ClusterVolume, Pending};
+use controller_core::volume::cluster::failover;
+use controller_core::volume::cluster::group::Groups;
 use controller_core::{Change, Command, State};
 
 use crate::world::Broken;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use controller_core::health::{self, Observed};
+use controller_core::finding::Observed;
 use controller_core::object::alert::{AlertChange, Receiver, ReceiverKind, Severity};
-use controller_core::{Command, Sealed, Timestamp};
+use controller_core::{Command, Sealed, Timestamp, health};
 
 use super::Purpose;
 use super::group::LOOK;

@@ -3,9 +3,9 @@
 
 use controller_api::convert;
 use controller_consensus::RaftInput;
-use controller_core::cluster_volume::group::Groups;
-use controller_core::cluster_volume::{self, failover, moves};
 use controller_core::command::VolumeChange;
+use controller_core::volume::cluster::group::Groups;
+use controller_core::volume::cluster::{self, failover, moves};
 use controller_core::{Command, NodeId, State, Timestamp, try_apply};
 use proto::v1::VolumeReport;
 
@@ -52,7 +52,7 @@ impl World {
     /// It has.
     pub(super) fn grant_leases(&mut self, member: usize, state: &State, mut renewal: Renewal) {
         renewal.leases.retain_mut(|asked| {
-            let lease = cluster_volume::lease(state, &renewal.node, &asked.name, asked.id, asked.epoch);
+            let lease = cluster::lease(state, &renewal.node, &asked.name, asked.id, asked.epoch);
             asked.lease_ms =
                 lease.and_then(|lease| u64::try_from(lease.as_millis()).ok()).unwrap_or_default();
             lease.is_some()

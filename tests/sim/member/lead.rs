@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use controller_consensus::{Proposal, RaftInput, encode_command};
-use controller_core::control::{GAP, LEASE};
+use controller_core::control::GAP;
+use controller_core::object::cluster::LEASE;
 use controller_core::{Change, Command, Input, NodeId, NodeStatus, TaskStatus, Timestamp};
 
 use super::{Coming, Purpose};

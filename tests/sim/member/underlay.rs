@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use controller_core::underlay::{self, Change, Encryption, NodeHealth, Settings};
-use controller_core::{Command, State};
+use controller_core::finding::NodeHealth;
+use controller_core::network::underlay;
+use controller_core::object::underlay::{Change, Encryption, Settings};
+use controller_core::{Command, State, generation};
 
 use super::Purpose;
 use super::group::LOOK;
@@ -16,7 +18,7 @@ const ASKED_AT: u64 = 10 * SECOND;
 /// Whether its agents can switch, and it is not done yet.
 pub(crate) fn is_due(state: &State) -> bool {
     Settings::of(state).encryption != Encryption::On
-        && state.nodes().any(|node| node.description.agent_generation >= underlay::GENERATION)
+        && state.nodes().any(|node| node.description.agent_generation >= generation::UNDERLAY)
 }
 
 impl World {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use controller_core::cluster_volume::failover;
 use controller_core::object::cluster_volume::MoveLimits;
+use controller_core::volume::cluster::failover;
 use controller_core::{NodeId, State};
+use itest::rng::Rng;
 
 use super::Call;
-use itest::rng::Rng;
 
 /// What is to become of a volume.
 #[derive(Clone, Copy, Debug)]

@@ -2,15 +2,16 @@
 //!
 //! Anybody may take the next step, and nobody has to: clients are interrupted.
 
+use controller_core::spec::container;
 use controller_core::{State, TaskState, one_off};
+use itest::rng::Rng;
 
 use super::Call;
-use itest::rng::Rng;
 
 /// The next step of a one-off command, if somebody who sees this state takes one.
 pub(super) fn wish(rng: &mut Rng, state: &State) -> Option<Call> {
     let (jobs, others): (Vec<_>, Vec<_>) =
-        state.services().partition(|service| one_off::is_one_off(&service.spec.container));
+        state.services().partition(|service| container::is_one_off(&service.spec.container));
     if !others.is_empty() && rng.percent(5) {
         return Some(Call::Run(rng.pick(&others).id));
     }

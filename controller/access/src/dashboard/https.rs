@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use axum::Router;
 use controller_base::clock::clock;
-use controller_core::certificates;
-use controller_core::dashboard::DashboardUrl;
+use controller_core::object::dashboard::DashboardUrl;
+use controller_core::routes::certificates;
 use controller_routes::certificates::open_key;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};

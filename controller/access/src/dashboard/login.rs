@@ -9,7 +9,7 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::ids::RandomError;
 use controller_ca::node_client::Destination;
-use controller_core::dashboard::DashboardUrl;
+use controller_core::object::dashboard::DashboardUrl;
 use controller_core::{ADMIN, Command, State, User, UserId, UserRole};
 use parking_lot::Mutex;
 use proto::v1::dashboard_logins_client::DashboardLoginsClient;

@@ -12,7 +12,7 @@ use controller_base::clock::clock;
 use controller_ca::tls::{Peer, VerifiedPeer};
 use controller_ca::{PeerName, Role};
 use controller_core::Timestamp;
-use controller_core::dashboard::DashboardUrl;
+use controller_core::object::dashboard::DashboardUrl;
 use dashboard::{Connection, Sessions, Transport};
 use tonic::Status;
 use tonic::body::Body;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use container_spec::task::{DOCKER_DEFAULTS_LABEL, TaskOptions};
 use controller_core::ServiceId;
 use controller_core::assign::{Assignment, AssignmentDiff, StackRules};
-use controller_core::peers::ImagePeer;
+use controller_core::image::peers::ImagePeer;
 use proto::v1;
 
 use super::{generic, network, options, spec, state};

@@ -1,11 +1,15 @@
 //! The settings of the network between the hosts, and what agents report of it.
 
 use controller_core::SpecError;
+use controller_core::finding::{NodeHealth, PathFault};
+use controller_core::network::underlay::Underlay;
+use controller_core::object::underlay::{Change, Encryption};
 use controller_core::spec::Subnet;
-use controller_core::underlay::{Change, Encryption, NodeHealth, PathFault, Underlay};
-use proto::v1::{self, node_path::State};
+use proto::v1;
+use proto::v1::node_path::State;
 
-use super::{broken, node::cut};
+use super::broken;
+use super::node::cut;
 
 const MAX_PATHS: usize = 320;
 const MAX_PROBLEMS: usize = 32;

@@ -1,21 +1,18 @@
 //! Secrets and configs: created, updated and removed by people. A new version is an update of the services that always
 //! want the newest one.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use crate::{
-    apply::service,
-    event::Event,
-    ids::{FileId, ServiceId},
-    object::{File, FileVersion, Service, TaskFile},
-    refusal::Refusal,
-    spec::{ServiceSpec, check_file_name, check_labels},
-    state::State,
-    time::Timestamp,
-};
+use crate::apply::service;
+use crate::event::Event;
+use crate::ids::{FileId, ServiceId};
+use crate::object::{File, FileVersion, Service, TaskFile};
+use crate::refusal::Refusal;
+use crate::spec::{ServiceSpec, check_file_name, check_labels};
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::protection;
 
 /// So many versions are kept, beside those that services use.
 const KEPT: usize = 10;
@@ -115,7 +112,7 @@ pub(super) fn remove(state: &mut State, id: FileId) -> Result<Vec<Event>, Refusa
     }
     let file = Arc::clone(file);
     state.begin();
-    super::protection::keep_secret(state, file);
+    protection::keep_secret(state, file);
     state.remove_file(&id);
     Ok(vec![Event::FileRemoved(id)])
 }

@@ -4,20 +4,19 @@
 //! State. Each change is therefore checked against what is there now, and left out when it no longer fits: no
 //! plan, however old or wrong, can put two tasks wanted running into a slot or more onto a node than it holds.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use crate::{
-    apply::node,
-    cluster_volume,
-    command::{Change, Plan},
-    event::Event,
-    ids::{NodeId, ServiceId, TaskId},
-    object::{Attempts, Desired, Node, NodeStatus, Service, Task, TaskState},
-    refusal::Refusal,
-    resources::generic,
-    state::State,
-    time::Timestamp,
-};
+use crate::command::{Change, Plan};
+use crate::event::Event;
+use crate::ids::{NodeId, ServiceId, TaskId};
+use crate::membership::node;
+use crate::object::{Attempts, Desired, Node, NodeStatus, Service, Task, TaskState};
+use crate::refusal::Refusal;
+use crate::resources::generic;
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::{apply, cluster};
 
 pub(super) fn apply(state: &mut State, plan: &Plan) -> Result<Vec<Event>, Refusal> {
     if plan.base != state.plan_seal {
@@ -39,8 +38,8 @@ pub(crate) fn carry_out(state: &mut State, change: &Change, at: Timestamp) -> Op
             create(state, *service, &task, at)
         }
         Change::Desire { task, desired } => desire(state, *task, *desired),
-        Change::Claim(volume) => super::volume::claim(state, volume),
-        Change::Volume(change) => super::cluster_volume::carry_out(state, change, at).ok()?.pop(),
+        Change::Claim(volume) => apply::claim(state, volume),
+        Change::Volume(change) => crate::volume::cluster::apply::carry_out(state, change, at).ok()?.pop(),
         Change::Place { task, node } => place(state, *task, *node, at),
         Change::Say { task, message } => say(state, *task, message),
         Change::Orphan { task } => orphan(state, *task, at),
@@ -145,20 +144,20 @@ fn desire(state: &mut State, id: TaskId, desired: Desired) -> Option<Event> {
 
 fn place(state: &mut State, id: TaskId, node: NodeId, at: Timestamp) -> Option<Event> {
     let task = state.task(&id).filter(|task| task.is_unplaced())?;
-    let waits_there = cluster_volume::drained_holder(state, task).is_some_and(|holder| holder.id == node);
+    let waits_there = cluster::drained_holder(state, task).is_some_and(|holder| holder.id == node);
     let target = state.node(&node).filter(|node| node.takes_tasks() || waits_there)?;
     let free = target.description.capacity.minus(state.usage(&node).reserved);
     let host_ports = task.spec.ports.iter().filter(|port| !port.is_mesh());
     let port_taken =
         host_ports.clone().any(|port| state.host_ports(&node, None).any(|held| held.overlaps(port)));
     let lacks_data = crate::volume::recorded(state, task).any(|volume| !volume.allows(&node))
-        || !cluster_volume::admit(state, task, &node);
+        || !cluster::admit(state, task, &node);
     if lacks_data || port_taken || !task.spec.container.reservations.fits(free) {
         return None;
     }
     let generic = generic::choose(&state.free_generic(target, None), &task.spec.container.generic)?;
     let networks = state.networks_of(&task.spec);
-    let owners = crate::colocation::tasks_to_join(state, &task.spec, task.slot).ok()?;
+    let owners = crate::volume::colocation::tasks_to_join(state, &task.spec, task.slot).ok()?;
     let joined = owners.iter().map(|owner| (owner.spec.service_name.clone(), owner.id)).collect();
     let task = Task { joined, ..Task::clone(task) };
     let addresses = state.take_addresses_for(&task.spec.container, &networks)?;

@@ -1,34 +1,26 @@
 //! Restored controllers, what nodes say of their disks, and the backups of the whole cluster.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use container_spec::mount::backup::GRACE_PERIOD;
 
-use super::{
-    carry_out,
-    cluster_volume::{disks, erase, forget},
-};
-use crate::{
-    cluster_volume,
-    command::{
-        Change,
-        protection::{Inventory, ProtectionChange, RunningTask},
-    },
-    event::Event,
-    ids::{NodeId, TaskId},
-    object::{
-        Attempts, Desired, File, Task, TaskState,
-        cluster_volume::ClusterVolume,
-        protection::{BackupPolicy, Recovery, Trash},
-    },
-    protection,
-    spec::FileKind,
-    state::State,
-    time::Timestamp,
-};
+use super::carry_out;
+use crate::command::Change;
+use crate::command::protection::{Inventory, ProtectionChange, RunningTask};
+use crate::event::Event;
+use crate::ids::{NodeId, TaskId};
+use crate::membership::node;
+use crate::object::cluster_volume::ClusterVolume;
+use crate::object::protection::{BackupPolicy, Recovery, Trash};
+use crate::object::{Attempts, Desired, Task, TaskState};
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::cluster;
+use crate::volume::cluster::apply::{disks, erase, forget};
+use crate::volume::protection::{self, update_recovery};
 
 /// What is no news changes nothing, and has no event.
-pub(super) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp) -> Vec<Event> {
+pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp) -> Vec<Event> {
     let mut next = state.clone();
     next.begin();
     match change {
@@ -73,12 +65,6 @@ pub(super) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
     vec![Event::ProtectionChanged]
 }
 
-fn update_recovery(state: &mut State, change: impl FnOnce(&mut Recovery)) {
-    if state.protection.recovery.is_some() {
-        state.protection_mut().recovery.as_mut().map(change);
-    }
-}
-
 /// Whatever was under way at the time of the backup has ended long since, one way or the other.
 fn restored(state: &mut State, at: Timestamp) {
     let keep_all_until = Some(at.plus(GRACE_PERIOD));
@@ -110,7 +96,7 @@ fn restored(state: &mut State, at: Timestamp) {
 fn remove_hosts(state: &mut State, is_latest: bool) {
     let mut recovery = Recovery::default();
     for node in state.nodes().cloned().collect::<Vec<_>>() {
-        if super::node::remove(state, node.id, true).is_ok() {
+        if node::remove(state, node.id, true).is_ok() {
             recovery.former_nodes.insert(node.name.clone(), node.labels.clone());
         }
     }
@@ -126,18 +112,6 @@ fn remove_hosts(state: &mut State, is_latest: bool) {
     }
     recovery.images = state.protection.last_backup.iter().flat_map(|last| last.images.clone()).collect();
     state.protection_mut().recovery = Some(recovery);
-}
-
-/// The labels of the node that a new host of this name replaces.
-pub(super) fn take_former_labels(state: &mut State, name: &str) -> BTreeMap<String, String> {
-    let mut labels = None;
-    update_recovery(state, |recovery| labels = recovery.former_nodes.remove(name));
-    labels.unwrap_or_default()
-}
-
-/// A volume has its data again, or was given up.
-pub(super) fn needs_no_restore(state: &mut State, name: &str) {
-    update_recovery(state, |recovery| drop(recovery.volumes.remove(name)));
 }
 
 fn take_inventory(state: &mut State, node: NodeId, inventory: Option<&Inventory>, at: Timestamp) {
@@ -158,7 +132,7 @@ fn with_task(mut state: State, node: NodeId, running: &RunningTask, at: Timestam
     let owner =
         state.service(&service).filter(|owner| owner.spec_version_of(slot) == running.spec_version)?;
     let spec = Arc::clone(owner.template_of(slot));
-    let volumes: Vec<_> = cluster_volume::of_slot(&state, &spec, slot).collect();
+    let volumes: Vec<_> = cluster::of_slot(&state, &spec, slot).collect();
     let has_its_data =
         volumes.iter().all(|volume| volume.holder == Some(node) && running.volumes.contains(&volume.name));
     if volumes.is_empty() || !has_its_data || state.task(&id).is_some() || !spec.container.generic.is_empty()
@@ -211,19 +185,4 @@ fn set_policy(state: &mut State, mut policy: Option<BackupPolicy>, at: Timestamp
         }
     }
     state.protection_mut().policy = policy;
-}
-
-/// A volume outlives its stack, and so does the secret that opens its backups.
-pub(super) fn keep_secret(state: &mut State, removed: Arc<File>) {
-    if removed.kind != FileKind::Secret || !state.records_disks() {
-        return;
-    }
-    let mut secrets = state.protection.secrets.clone();
-    secrets.insert(removed.name.clone(), removed);
-    secrets.retain(|name, _| {
-        let of_removed = state.protection.removed.values().map(|volume| &volume.options);
-        let options = state.known_volumes().map(|volume| &volume.options).chain(of_removed);
-        options.flat_map(|options| &options.backup).any(|backup| backup.secret == *name)
-    });
-    state.protection_mut().secrets = secrets;
 }

@@ -1,12 +1,11 @@
 //! What agents observed. States only grow, and a node speaks for its own tasks only.
 
-use crate::{
-    command::{NodeReport, TaskStatus},
-    event::Event,
-    object::{Task, TaskState},
-    state::State,
-    time::Timestamp,
-};
+use crate::command::{NodeReport, TaskStatus};
+use crate::event::Event;
+use crate::object::{Task, TaskState};
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::apply;
 
 pub(super) fn apply(state: &mut State, reports: &[NodeReport], at: Timestamp) -> Vec<Event> {
     let mut events = Vec::new();
@@ -23,7 +22,7 @@ pub(super) fn apply(state: &mut State, reports: &[NodeReport], at: Timestamp) ->
             }
             events.push(Event::TaskObserved { task: task.id, state: task.state });
             state.put_task(task.clone());
-            super::volume::observe(state, &task);
+            apply::observe(state, &task);
         }
     }
     events

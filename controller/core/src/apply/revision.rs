@@ -3,16 +3,15 @@
 
 use std::sync::Arc;
 
-use crate::{
-    apply::{network, service},
-    command::Progress,
-    event::Event,
-    ids::ServiceId,
-    object::{HISTORY, ImageSource, Revision, Service, TaskSpec, UpdateState, UpdateStatus},
-    refusal::Refusal,
-    state::State,
-    time::Timestamp,
-};
+use crate::apply::service;
+use crate::command::Progress;
+use crate::event::Event;
+use crate::ids::ServiceId;
+use crate::network::apply;
+use crate::object::{HISTORY, ImageSource, Revision, Service, TaskSpec, UpdateState, UpdateStatus};
+use crate::refusal::Refusal;
+use crate::state::State;
+use crate::time::Timestamp;
 
 /// Makes `template` the current revision. Where to return to stays the last revision that was good: an update
 /// that was not completed is not.
@@ -101,7 +100,7 @@ pub(super) fn end_run(state: &mut State, id: ServiceId, version: u64, timed_out:
     };
     service.keep_logins(None);
     // Only releases addresses, so it cannot fail.
-    let _ = network::address(state, &mut service);
+    let _ = apply::address(state, &mut service);
     state.put_service(service);
     Some(Event::ServiceUpdated(id))
 }
@@ -149,7 +148,7 @@ pub(super) fn roll_back(
     service.trace = trace.map(Arc::from);
     service.updated_at = at;
     service.keep_logins(None);
-    network::address(state, &mut service)?;
+    apply::address(state, &mut service)?;
     let moved = service.update.state;
     state.begin();
     state.put_service(service);
@@ -182,7 +181,7 @@ pub(super) fn restore(
     service.previous = None;
     service.keep_logins(None);
     // Only releases addresses, so it cannot fail.
-    let _ = network::address(state, &mut service);
+    let _ = apply::address(state, &mut service);
     state.put_service(service);
     Ok(vec![Event::ServiceUpdated(id), Event::UpdateMoved { service: id, state: moved }])
 }
@@ -236,7 +235,7 @@ pub(super) fn progress(
     }
     service.keep_logins(None);
     // Only ever gives back: the networks it may return to are its own until then.
-    let _ = network::address(state, &mut service);
+    let _ = apply::address(state, &mut service);
     service.updated_at = at;
     let moved = service.update.state;
     state.put_service(service);

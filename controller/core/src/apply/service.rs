@@ -1,17 +1,17 @@
 //! Services: created, updated and removed by people.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use crate::{
-    apply::{file, network, revision, routing, steering},
-    event::Event,
-    ids::{NetworkId, ServiceId, TaskId},
-    object::{Desired, ImageSource, Service, Task, TaskFile, TaskSpec, UpdateStatus},
-    refusal::Refusal,
-    spec::{ServiceSpec, SpecError, is_digest},
-    state::State,
-    time::Timestamp,
-};
+use crate::apply::{file, revision, steering};
+use crate::event::Event;
+use crate::ids::{NetworkId, ServiceId, TaskId};
+use crate::object::{Desired, ImageSource, Service, Task, TaskFile, TaskSpec, UpdateStatus};
+use crate::refusal::Refusal;
+use crate::routes::apply;
+use crate::spec::{ServiceSpec, SpecError, is_digest};
+use crate::state::State;
+use crate::time::Timestamp;
 
 /// A specification with its networks and files by their names, and those as its tasks get them.
 pub(super) struct Admitted {
@@ -54,9 +54,9 @@ pub(super) fn admit(
             return Err(Refusal::PortTaken { port: *port, service: holder.spec.name.clone() });
         }
     }
-    routing::admit(state, id, spec)?;
+    apply::admit(state, id, spec)?;
     let mut spec = spec.clone();
-    let networks = network::resolve(state, &mut spec)?;
+    let networks = crate::network::apply::resolve(state, &mut spec)?;
     let files = file::resolve(state, &mut spec)?;
     Ok(Admitted { spec, networks, files })
 }
@@ -102,7 +102,7 @@ pub(super) fn create(
         updated_at: at,
     };
     service.keep_logins(source.login.as_ref());
-    network::address(state, &mut service)?;
+    crate::network::apply::address(state, &mut service)?;
     state.begin();
     state.put_service(service);
     Ok(vec![Event::ServiceCreated(id)])
@@ -166,7 +166,7 @@ pub(super) fn update(
     }
     service.trace = trace.map(Arc::from);
     service.updated_at = at;
-    network::address(state, &mut service)?;
+    crate::network::apply::address(state, &mut service)?;
     state.begin();
     state.put_service(service);
     steering::set_draining(state, &id, u32::MAX);

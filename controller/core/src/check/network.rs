@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
-    apply::resolve_networks,
-    check::{Found, Violation},
-    object::NetworkAddress,
-    spec::{EndpointMode, PublishedPort},
-    state::{EVERYWHERE, State, ports_held},
-};
+use crate::check::{Found, Violation};
+use crate::network::apply::resolve as resolve_networks;
+use crate::object::NetworkAddress;
+use crate::spec::{EndpointMode, PublishedPort};
+use crate::state::{EVERYWHERE, State, ports_held};
 
 pub(super) fn check(state: &State, found: &mut Found) {
     for rule in [ranges, members, numbers, mesh_ports, host_ports, services, tasks] {

@@ -2,12 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    command::VolumeChange,
-    ids::{NodeId, ServiceId, TaskId},
-    object::{Attempts, Desired, NodeStatus, Volume},
-    time::Timestamp,
-};
+use crate::command::VolumeChange;
+use crate::ids::{NodeId, ServiceId, TaskId};
+use crate::object::{Attempts, Desired, NodeStatus, Volume};
+use crate::time::Timestamp;
 
 /// The changes of one pass, carried out in this order. A change that no longer fits what the State has become
 /// meanwhile is left out; the rest is carried out.
@@ -146,4 +144,19 @@ pub enum Progress {
         /// Which, and why.
         message: String,
     },
+}
+
+/// What a reconciler decided about one service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outcome {
+    /// In the order they are to be carried out.
+    pub changes: Vec<Change>,
+    /// When it has to look again although nothing was touched.
+    pub due: Option<Timestamp>,
+}
+
+impl Outcome {
+    pub(crate) fn look_again(&mut self, at: Timestamp) {
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
+    }
 }

@@ -2,10 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    ids::{NodeId, TaskId},
-    object::{RoutePorts, TaskState},
-};
+use crate::ids::{NodeId, TaskId};
+use crate::object::task::Task;
+use crate::object::{RoutePorts, TaskState};
 
 /// What one agent observed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,5 +82,26 @@ impl TaskStatus {
         self.route_ports.open.truncate(container_spec::route::MAX_ROUTES);
         self.route_ports.closed.truncate(container_spec::route::MAX_ROUTES);
         self
+    }
+}
+
+impl Task {
+    /// Whether a report says something about the task that is not known yet.
+    #[must_use]
+    pub fn is_news(&self, status: &TaskStatus) -> bool {
+        let names_volumes = !status.slot_volumes.is_empty() && status.slot_volumes != self.slot_volumes;
+        if names_volumes && status.state == self.state && status.state != TaskState::Orphaned {
+            return true;
+        }
+        // An agent cannot say that it is gone.
+        if status.state != self.state || status.state == TaskState::Orphaned {
+            return status.state > self.state && status.state < TaskState::Orphaned;
+        }
+        status.message != self.message
+            || status.error != self.error
+            || status.exit_code.is_some() && status.exit_code != self.exit_code
+            || !status.address.is_empty() && status.address != self.address
+            || status.pid != 0 && status.pid != self.pid
+            || status.state == TaskState::Running && status.route_ports != self.route_ports
     }
 }

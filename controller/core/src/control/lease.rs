@@ -1,20 +1,15 @@
 //! Which nodes are alive, as far as the leader heard: kept in its memory only, never in the log.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use crate::{
-    control::{
-        HEARTBEAT, LEASE, SEARCH,
-        outage::{self, Awaited},
-    },
-    ids::NodeId,
-    object::{Cluster, NodeStatus},
-    state::State,
-    time::Timestamp,
-};
+use crate::control::outage::{self, Awaited};
+use crate::control::{HEARTBEAT, SEARCH};
+use crate::ids::NodeId;
+use crate::object::NodeStatus;
+use crate::reconcile::node_health::lease;
+use crate::state::State;
+use crate::time::Timestamp;
 
 /// When the lease of each node ends.
 #[derive(Debug, Default)]
@@ -31,11 +26,6 @@ pub(super) struct Leases {
     awaited: Awaited,
     /// The version of the nodes that was last followed.
     followed: Option<u64>,
-}
-
-/// How long nodes of this cluster are waited for.
-pub(crate) fn lease(state: &State) -> Duration {
-    state.cluster().map_or(LEASE, Cluster::lease)
 }
 
 impl Leases {

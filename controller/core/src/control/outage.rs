@@ -2,15 +2,15 @@
 //! broken hosts, and their tasks probably still run. Starting all of them again would overload the remaining nodes too.
 //! So such nodes are awaited for a minute, and then given up a few at a time.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use crate::{
-    control::{SEARCH, lease},
-    ids::NodeId,
-    object::{Availability, NodeStatus},
-    state::State,
-    time::Timestamp,
-};
+use crate::control::SEARCH;
+use crate::ids::NodeId;
+use crate::object::{Availability, NodeStatus};
+use crate::reconcile::node_health::lease;
+use crate::state::State;
+use crate::time::Timestamp;
 
 /// The first generation of controllers that records outages.
 const GENERATION: u32 = 10;

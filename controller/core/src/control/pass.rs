@@ -2,17 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{
-    apply::carry_out,
-    cluster_volume::{self, Fences},
-    command::{Change, Command, Plan},
-    control::{BUDGET, TIMEOUT, lease::Leases},
-    ids::{Ids, NodeId, ServiceId},
-    reconcile::{RECONCILERS, View, node_health},
-    schedule,
-    state::State,
-    time::Timestamp,
-};
+use super::lease::Leases;
+use crate::apply::carry_out;
+use crate::command::{Change, Command, Plan};
+use crate::control::{BUDGET, TIMEOUT};
+use crate::ids::{Ids, NodeId, ServiceId};
+use crate::reconcile::{RECONCILERS, View, node_health};
+use crate::schedule;
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::cluster::{self, Fences};
 
 /// A plan that was proposed and is not yet seen in the State.
 #[derive(Debug)]
@@ -106,7 +105,7 @@ impl Pass {
         // Services with tasks on a node that just went down, or on a volume that moves, are touched in the draft.
         let mut services = services;
         services.extend(draft.state.services_touched_since(state.version()));
-        let colocated = crate::colocation::affected(&draft.state, &services);
+        let colocated = crate::volume::colocation::affected(&draft.state, &services);
         if !colocated.is_empty() {
             // A task may wait for another of its group to start, which frees no room.
             self.scheduled = None;
@@ -126,7 +125,7 @@ impl Pass {
     }
 
     fn plan_volumes(&mut self, draft: &mut Draft, state: &State, now: Timestamp) {
-        let outcome = cluster_volume::plan(&draft.state, &mut self.fences, now);
+        let outcome = cluster::plan(&draft.state, &mut self.fences, now);
         let before = draft.changes.len();
         let is_settled = draft.take(outcome.changes) && draft.changes.len() == before;
         self.volumes_settled = is_settled.then_some((state.version(), outcome.due));

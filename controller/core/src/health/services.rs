@@ -2,17 +2,13 @@
 
 use std::time::Duration;
 
-use super::{Report, critical_if, warning};
-use crate::{
-    object::{
-        Desired, Service, StackRevision, StackState, Task, TaskState, UpdateState,
-        alert::{Finding, Severity},
-    },
-    one_off,
-    reconcile::{View, restart},
-    state::State,
-    time::Timestamp,
-};
+use crate::finding::{Report, critical_if, warning};
+use crate::object::alert::{Finding, Severity};
+use crate::object::{Desired, Service, StackRevision, StackState, Task, TaskState, UpdateState};
+use crate::reconcile::{View, restart};
+use crate::spec::container;
+use crate::state::State;
+use crate::time::Timestamp;
 
 /// So many crashes of one replica, in a row or within [`CRASH_WINDOW`], are a crash loop.
 const CRASH_LOOP: u32 = 3;
@@ -71,7 +67,7 @@ impl<'a> Slot<'a> {
         // A worker that exits with 0 after a while, to be restarted, has not crashed.
         current.filter(|task| {
             task.state == TaskState::Failed
-                || task.state == TaskState::Complete && run_time(task) < restart::STABLE
+                || task.state == TaskState::Complete && run_time(task) < crate::spec::restart::STABLE
         })
     }
 
@@ -80,7 +76,7 @@ impl<'a> Slot<'a> {
         let last = self.crashes(service).next()?;
         let recent = self.crashes(service).filter(|task| last.since.since(task.since) < CRASH_WINDOW);
         let is_repeated = restart::failures(last) >= CRASH_LOOP || recent.count() >= CRASH_LOOP as usize;
-        let proof = run_time(last).saturating_mul(2).max(restart::STABLE);
+        let proof = run_time(last).saturating_mul(2).max(crate::spec::restart::STABLE);
         let has_held = |task: &&Task| {
             let until = if task.state.is_finished() { task.since } else { now };
             task.made_in > last.made_in && task.running_since.is_some_and(|since| until.since(since) >= proof)
@@ -116,7 +112,7 @@ fn run_time(finished: &Task) -> Duration {
 pub(super) fn check(report: &mut Report<'_>) {
     let state = report.state;
     check_stacks(report);
-    for service in state.services().filter(|service| !one_off::is_one_off(&service.spec.container)) {
+    for service in state.services().filter(|service| !container::is_one_off(&service.spec.container)) {
         let replicas = Replicas::of(state, service);
         if service.spec.mode.is_job() {
             check_job(report, service, &replicas);
@@ -268,7 +264,7 @@ fn check_compose_promises(report: &mut Report<'_>, service: &Service) {
         });
     }
     if service.spec.affinity.group == *name
-        && crate::colocation::volumes(report.state, &service.spec).is_none()
+        && crate::volume::colocation::volumes(report.state, &service.spec).is_none()
     {
         report.add(Finding { summary: format!("service {name} and those that need its node run apart, because their data is on several nodes"), command: "ctl volume ls --cluster".to_owned(), ..warning("colocation", "service", name) });
     }

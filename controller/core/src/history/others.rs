@@ -3,17 +3,13 @@
 use std::sync::Arc;
 
 use super::{Before, Record};
-use crate::{
-    command::Command,
-    event::Event,
-    object::{
-        alert::{AlertChange, Alerting, Finding},
-        cluster_volume::{ClusterVolume, Pending},
-        routing::{Routing, RoutingChange},
-    },
-    spec::FileKind,
-    state::State,
-};
+use crate::command::Command;
+use crate::event::Event;
+use crate::object::alert::{AlertChange, Alerting, Finding};
+use crate::object::cluster_volume::{ClusterVolume, Pending};
+use crate::object::routing::{Routing, RoutingChange};
+use crate::spec::FileKind;
+use crate::state::State;
 
 pub(super) fn records(before: &Before, state: &State, command: &Command, changes: &[Event]) -> Vec<Record> {
     let mut records: Vec<Record> = changes.iter().filter_map(|change| plain(before, state, change)).collect();
@@ -106,7 +102,7 @@ fn volume_change(state: &State, old: &ClusterVolume, new: &ClusterVolume) -> Vec
     let mut records = Vec::new();
     if old.epoch != new.epoch && matches!(new.pending, Some(Pending::Replace { .. })) {
         records.push(volume(new, "restore", "was given other data"));
-    } else if old.holder != new.holder && crate::cluster_volume::is_gone(state, new) {
+    } else if old.holder != new.holder && crate::volume::cluster::is_gone(state, new) {
         records.push(
             volume(new, "fail", "is missing")
                 .warning(&format!("node {} does not have its data", old.holder_name)),

@@ -3,16 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::{Before, Record};
-use crate::{
-    command::Command,
-    event::Event,
-    ids::{ServiceId, TaskId},
-    object::{STACK_LABEL, Service, StackState, StackStep, TaskSpec, TaskState, UpdateState},
-    one_off,
-    reconcile::restart,
-    state::State,
-    text,
-};
+use crate::command::Command;
+use crate::event::Event;
+use crate::ids::{ServiceId, TaskId};
+use crate::object::{STACK_LABEL, Service, StackState, StackStep, TaskSpec, TaskState, UpdateState};
+use crate::reconcile::restart;
+use crate::spec::container;
+use crate::state::State;
+use crate::text;
 
 pub(super) fn records(before: &Before, state: &State, command: &Command, changes: &[Event]) -> Vec<Record> {
     let ids = changes.iter().filter_map(|change| match change {
@@ -27,7 +25,7 @@ pub(super) fn records(before: &Before, state: &State, command: &Command, changes
         let old = before.services.get(&id);
         let new = state.service(&id);
         let Some(service) = new.or(old) else { continue };
-        let is_one_off = one_off::is_one_off(&service.spec.container);
+        let is_one_off = container::is_one_off(&service.spec.container);
         match (old, new) {
             (None, _) if is_one_off => records.push(record(service, "run", "runs a one-off command")),
             _ if is_one_off => {}
@@ -172,7 +170,7 @@ pub(super) fn ending_tasks(state: &State, command: &Command) -> Vec<TaskId> {
 /// would push everything else out of the history.
 pub(super) fn task_end(state: &State, id: &TaskId) -> Option<Record> {
     let task = state.task(id).filter(|task| task.state.ended_by_itself())?;
-    let service = state.service(&task.service).filter(|_| !one_off::is_one_off(&task.spec.container))?;
+    let service = state.service(&task.service).filter(|_| !container::is_one_off(&task.spec.container))?;
     let node = task.node.and_then(|id| state.node(&id)).map_or("", |node| &node.name);
     let record = if task.state == TaskState::Complete && restart::due(service, task).is_none() {
         let predicate = format!("completed on node {node}");

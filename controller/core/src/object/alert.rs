@@ -1,13 +1,12 @@
 //! Findings, the alerts that they become when they last, and who is told.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{object::Sealed, time::Timestamp};
+use crate::object::Sealed;
+use crate::time::Timestamp;
 
 const DEFAULT_DELAY: Duration = Duration::from_secs(60);
 
@@ -40,7 +39,7 @@ impl Severity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Finding {
-    /// One of [`crate::health::CHECKS`]. Text, so that a controller can store the findings of a newer one.
+    /// One of [`crate::finding::CHECKS`]. Text, so that a controller can store the findings of a newer one.
     pub check: String,
     /// How much it matters.
     pub severity: Severity,

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    control::LEASE,
-    ids::ClusterId,
-    object::{Sealed, Swarm},
-    time::Timestamp,
-    underlay,
-};
+use crate::ids::ClusterId;
+use crate::object::{Sealed, Swarm};
+use crate::time::Timestamp;
+
+/// How long a node counts as up after its last heartbeat.
+pub const LEASE: Duration = Duration::from_secs(6);
 
 /// How long a node may be away, unless the operators say otherwise.
 pub const ABSENCE: Duration = Duration::from_secs(90 * 24 * 3600);
@@ -60,8 +59,8 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Swarm::is_unset")]
     pub swarm: Swarm,
     /// How traffic between its nodes is encrypted.
-    #[serde(default, skip_serializing_if = "underlay::Settings::is_default")]
-    pub underlay: underlay::Settings,
+    #[serde(default, skip_serializing_if = "super::underlay::Settings::is_default")]
+    pub underlay: super::underlay::Settings,
 }
 
 impl Cluster {

@@ -5,12 +5,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ids::NetworkId, spec::NetworkSpec, time::Timestamp};
-
-/// The network that a cluster starts with: every node is on it, and so are the tasks of services that name no other.
-pub const INGRESS: &str = "ingress";
-/// The option that makes a network with another name the ingress network. It answers to [`INGRESS`] too.
-pub const INGRESS_OPTION: &str = "roadstead.ingress";
+use crate::ids::NetworkId;
+use crate::spec::NetworkSpec;
+use crate::time::Timestamp;
 
 /// An address on a network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use container_spec::architecture;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    ids::NodeId,
-    object::{Controller, NetworkAddress},
-    resources::{GenericResources, Resources},
-    time::Timestamp,
-};
+use crate::generation::{self, COMPOSE};
+use crate::ids::NodeId;
+use crate::object::{Controller, NetworkAddress};
+use crate::resources::{GenericResources, Resources};
+use crate::spec::constraint::{Constraint, Subject};
+use crate::time::Timestamp;
 
 /// Whether tasks can be placed on a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -229,4 +229,79 @@ impl Node {
 /// The host of `host:port`, without brackets.
 fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']))
+}
+
+impl NodeDescription {
+    /// The first generation that keeps all of it.
+    #[must_use]
+    pub fn generation(&self) -> u32 {
+        match (self.disk_percent, self.clock_ahead_minutes, self.generic.is_empty()) {
+            _ if self.clone().kept_since(COMPOSE) != *self => generation::UNDERLAY,
+            _ if self.lacks_btrfs => generation::PROTECTION,
+            _ if self.runs_32_bit => 11,
+            _ if self.max_tasks != 0 => 10,
+            _ if self.agent_generation != 0 => 6,
+            (0, 0, true) => 0,
+            (0, 0, false) => 2,
+            _ => 4,
+        }
+    }
+
+    /// Without what a controller of an earlier generation would lose.
+    #[must_use]
+    pub fn kept_since(mut self, generation: u32) -> Self {
+        if generation < generation::UNDERLAY {
+            self.cannot_copy_volumes = false;
+            self.cannot_back_up = false;
+            self.public_address = None;
+            self.is_outbound_only = false;
+            self.host_id.clear();
+        }
+        self.lacks_btrfs &= generation >= generation::PROTECTION;
+        self.runs_32_bit &= generation >= 11;
+        if generation < 10 {
+            self.max_tasks = 0;
+        }
+        if generation < 6 {
+            self.agent_generation = 0;
+        }
+        if generation < 4 {
+            (self.disk_percent, self.clock_ahead_minutes) = (0, 0);
+        }
+        if generation < 2 {
+            self.generic.clear();
+        }
+        self
+    }
+}
+
+impl Constraint {
+    /// Whether `node` may run what this constrains.
+    #[must_use]
+    pub fn allows(&self, node: &Node) -> bool {
+        if self.is_of_image {
+            return self.value.split(", ").any(|architecture| node.description.runs(architecture));
+        }
+        let allows_all = self.is_legacy && self.equal && self.value.eq_ignore_ascii_case("worker");
+        allows_all || self.subject.is_equal(self.subject.of(node), &self.value) == self.equal
+    }
+}
+
+impl Subject {
+    /// What a node has of it.
+    #[must_use]
+    pub fn of<'a>(&self, node: &'a Node) -> &'a str {
+        let description = &node.description;
+        match self {
+            Self::Id => node.id.as_str(),
+            Self::Hostname => &node.name,
+            Self::Ip => description.address.rsplit_once(':').map_or("", |(host, _)| host),
+            Self::Role if node.is_manager => "manager",
+            Self::Role => "worker",
+            Self::Os => &description.os,
+            Self::Architecture => &description.architecture,
+            Self::Label(label) => node.label(label),
+            Self::EngineLabel(label) => description.labels.get(label).map_or("", String::as_str),
+        }
+    }
 }

@@ -1,17 +1,15 @@
 //! What the cluster keeps for routes beside the services themselves: settings, certificates and pending challenges.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use container_spec::route::Route;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    dashboard::DashboardUrl,
-    object::{
-        Sealed,
-        acme::{Directory, Edit},
-    },
-    time::Timestamp,
-};
+use super::dashboard::DashboardUrl;
+use crate::object::Sealed;
+use crate::object::acme::{Directory, Edit};
+use crate::time::Timestamp;
 
 /// Settings and certificates of routes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -292,4 +290,10 @@ impl RoutingChange {
             | Self::Forget { .. } => 5,
         }
     }
+}
+
+/// Name and port of the service that a route names for its forward authentication.
+#[must_use]
+pub fn auth_service(route: &Route) -> Option<(&str, u16)> {
+    route.options.forward_auth.as_ref()?.service()
 }

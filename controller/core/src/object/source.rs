@@ -1,9 +1,12 @@
 //! Where nodes get the image of a service from, beyond its name: the digest that the name stood for, and credentials
 //! for the registry. The core carries credentials as they were encrypted and cannot read them.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+
+use crate::time::Timestamp;
 
 /// Encrypted credentials, as text.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,4 +37,11 @@ pub struct ImageSource {
     pub digest: Option<String>,
     /// New credentials for the image's registry.
     pub login: Option<Login>,
+}
+
+/// What a service's tag stood for when that was last acted on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Followed {
+    pub(crate) digest: String,
+    pub(crate) at: Timestamp,
 }

@@ -4,18 +4,16 @@
 //! of two reports the larger state is the later one, whatever order they arrive in.
 
 use std::collections::BTreeMap;
-use std::{fmt, sync::Arc};
+use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    command::TaskStatus,
-    ids::{NetworkId, NodeId, ServiceId, TaskId},
-    object::{NetworkAddress, TaskFile},
-    resources::GenericResources,
-    spec::{ContainerSpec, Options, PublishedPort},
-    time::Timestamp,
-};
+use crate::ids::{NetworkId, NodeId, ServiceId, TaskId};
+use crate::object::{NetworkAddress, TaskFile};
+use crate::resources::GenericResources;
+use crate::spec::{ContainerSpec, Options, PublishedPort};
+use crate::time::Timestamp;
 
 /// The error with which agents of all versions report an OOM kill.
 const OUT_OF_MEMORY: &str = "killed: it used more memory than its limit";
@@ -330,24 +328,5 @@ impl Task {
     #[must_use]
     pub fn is_unplaced(&self) -> bool {
         self.node.is_none() && self.is_wanted()
-    }
-
-    /// Whether a report says something about the task that is not known yet.
-    #[must_use]
-    pub fn is_news(&self, status: &TaskStatus) -> bool {
-        let names_volumes = !status.slot_volumes.is_empty() && status.slot_volumes != self.slot_volumes;
-        if names_volumes && status.state == self.state && status.state != TaskState::Orphaned {
-            return true;
-        }
-        // An agent cannot say that it is gone.
-        if status.state != self.state || status.state == TaskState::Orphaned {
-            return status.state > self.state && status.state < TaskState::Orphaned;
-        }
-        status.message != self.message
-            || status.error != self.error
-            || status.exit_code.is_some() && status.exit_code != self.exit_code
-            || !status.address.is_empty() && status.address != self.address
-            || status.pid != 0 && status.pid != self.pid
-            || status.state == TaskState::Running && status.route_ports != self.route_ports
     }
 }

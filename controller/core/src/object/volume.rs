@@ -38,7 +38,7 @@ impl Volume {
     /// `volume shop_db`, `path /srv/media`.
     #[must_use]
     pub fn title(&self) -> String {
-        crate::volume::title(&self.name)
+        title(&self.name)
     }
 
     /// `node n1`, `nodes n1, n2`.
@@ -48,4 +48,10 @@ impl Volume {
         names.sort_unstable();
         format!("{} {}", if names.len() == 1 { "node" } else { "nodes" }, names.join(", "))
     }
+}
+
+/// `volume shop_db`, `path /srv/media`.
+#[must_use]
+pub fn title(name: &str) -> String {
+    format!("{} {name}", if name.starts_with('/') { "path" } else { "volume" })
 }

@@ -1,17 +1,16 @@
 //! Chooses the node of a one-off command: the one that has its origin's data, and no other.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use container_spec::mount::{Kind, Mount, Storage};
 
-use crate::{
-    ids::NodeId,
-    object::{Node, Service, StackState, Volume},
-    schedule::unavailability,
-    spec::{Constraint, ContainerSpec},
-    state::State,
-    volume,
-};
+use crate::ids::NodeId;
+use crate::object::{Node, Service, StackState, Volume};
+use crate::placement::unavailability;
+use crate::spec::{Constraint, ContainerSpec};
+use crate::state::State;
+use crate::volume;
 
 /// Where a one-off command runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,21 +3,17 @@
 //!
 //! Tasks with volumes stay until those have moved. If their data cannot move they stop, and their slots wait for the node.
 
-use crate::{
-    cluster_volume,
-    command::Change,
-    ids::Ids,
-    object::{Availability, Desired, Service, Task},
-    reconcile::{
-        Outcome, View,
-        replace::{self, Stage},
-        slot::Slot,
-    },
-    routes::PortState,
-    state::State,
-    time::Timestamp,
-    volume,
-};
+use crate::command::Change;
+use crate::command::plan::Outcome;
+use crate::ids::Ids;
+use crate::object::{Availability, Desired, Service, Task};
+use crate::reconcile::View;
+use crate::reconcile::replace::{self, Stage};
+use crate::reconcile::slot::Slot;
+use crate::routes::PortState;
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::{self, cluster};
 
 /// Moves the tasks of one service on.
 pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
@@ -61,7 +57,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
 fn is_stranded(state: &State, service: &Service, task: &Task) -> bool {
     let node = task.node.and_then(|id| state.node(&id));
     node.is_some_and(|node| node.availability == Availability::Drain)
-        && cluster_volume::drained_holder(state, task).is_none()
+        && cluster::drained_holder(state, task).is_none()
         && volume::pinning(state, service, &service.template, task.slot)
             .iter()
             .any(|volume| volume.nodes.len() == 1)

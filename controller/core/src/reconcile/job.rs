@@ -5,23 +5,21 @@
 use std::sync::Arc;
 
 use super::scheduled;
-use crate::{
-    command::Change,
-    ids::Ids,
-    object::{Desired, Service, Task, TaskState},
-    one_off,
-    reconcile::{
-        Outcome, View, restart,
-        slot::{Past, Slot},
-    },
-    time::Timestamp,
-};
+use crate::command::Change;
+use crate::command::plan::Outcome;
+use crate::ids::Ids;
+use crate::object::{Desired, Service, Task, TaskState};
+use crate::one_off;
+use crate::reconcile::slot::{Past, Slot};
+use crate::reconcile::{View, restart};
+use crate::spec::container;
+use crate::time::Timestamp;
 
 /// Moves one job on.
 pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     let mut outcome = Outcome::default();
     let Some(service) = view.job() else { return outcome };
-    let is_one_off = one_off::is_one_off(&service.spec.container);
+    let is_one_off = container::is_one_off(&service.spec.container);
     let is_open = service.open_run().is_some();
     let mut busy = 0;
     let mut open = Vec::new();

@@ -1,8 +1,10 @@
 //! Stops tasks that are in the namespaces of a task that has ended. Their successors join the next one.
 
+use super::View;
 use super::slot::Slot;
-use super::{Outcome, View};
-use crate::{Change, Desired, Ids, Timestamp, colocation};
+use crate::command::plan::Outcome;
+use crate::volume::colocation;
+use crate::{Change, Desired, Ids, Timestamp};
 
 /// Looks at the tasks of one service.
 pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {

@@ -3,9 +3,13 @@
 
 use std::time::Duration;
 
-use crate::{
-    command::Change, control::lease, ids::NodeId, object::NodeStatus, state::State, time::Timestamp,
-};
+use crate::command::Change;
+
+use crate::ids::NodeId;
+use crate::object::cluster::LEASE;
+use crate::object::{Cluster, NodeStatus};
+use crate::state::State;
+use crate::time::Timestamp;
 
 /// After this long down, what ran on a node counts as gone.
 pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
@@ -52,4 +56,9 @@ pub fn orphans_due(state: &State, node: &NodeId) -> Option<Timestamp> {
 pub fn orphan(state: &State, node: &NodeId) -> Vec<Change> {
     let unfinished = state.tasks_on_node(node).filter(|task| !task.state.is_finished());
     unfinished.map(|task| Change::Orphan { task: task.id }).collect()
+}
+
+/// How long nodes of this cluster are waited for.
+pub(crate) fn lease(state: &State) -> Duration {
+    state.cluster().map_or(LEASE, Cluster::lease)
 }

@@ -3,13 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::{
-    command::Change,
-    ids::Ids,
-    object::{Desired, Task, TaskState},
-    reconcile::{Outcome, View, restart},
-    time::Timestamp,
-};
+use crate::command::Change;
+use crate::command::plan::Outcome;
+use crate::ids::Ids;
+use crate::object::{Desired, Task, TaskState};
+use crate::reconcile::{View, restart};
+use crate::time::Timestamp;
 
 /// Finished tasks kept per slot, unless the cluster has another limit.
 pub const HISTORY: usize = 5;

@@ -6,21 +6,17 @@
 
 use std::sync::Arc;
 
-use crate::{
-    command::Change,
-    ids::Ids,
-    object::{Desired, Service, Task, TaskState},
-    reconcile::{
-        Outcome, View, restart,
-        slot::{Past, Slot, awaits_writer},
-    },
-    routes::PortState,
-    schedule,
-    spec::Order,
-    state::State,
-    time::Timestamp,
-    volume,
-};
+use crate::command::Change;
+use crate::command::plan::Outcome;
+use crate::ids::Ids;
+use crate::object::{Desired, Service, Task, TaskState};
+use crate::reconcile::slot::{Past, Slot, awaits_writer};
+use crate::reconcile::{View, restart};
+use crate::routes::PortState;
+use crate::spec::Order;
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::{schedule, volume};
 
 /// How far one slot is.
 pub(super) enum Stage {

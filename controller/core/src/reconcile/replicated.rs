@@ -2,16 +2,13 @@
 //! Also lets prepared tasks run once nothing is in their way. Slots whose task ended by itself, or is lost, are the
 //! business of `restart`.
 
-use crate::{
-    command::Change,
-    ids::Ids,
-    object::Desired,
-    reconcile::{
-        Outcome, View,
-        slot::{Past, Slot},
-    },
-    time::Timestamp,
-};
+use crate::command::Change;
+use crate::command::plan::Outcome;
+use crate::ids::Ids;
+use crate::object::Desired;
+use crate::reconcile::View;
+use crate::reconcile::slot::{Past, Slot};
+use crate::time::Timestamp;
 
 /// Compares the slots of one service with those that it should have.
 pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {

@@ -6,19 +6,18 @@
 
 use std::time::Duration;
 
-use crate::{
-    command::Change,
-    ids::Ids,
-    object::{Attempts, Desired, Service, Task, TaskState},
-    reconcile::{Outcome, View, slot::Past},
-    spec::{Mode, RestartCondition, RestartPolicy},
-    time::Timestamp,
-};
+use crate::command::Change;
+use crate::command::plan::Outcome;
+use crate::ids::Ids;
+use crate::object::{Attempts, Desired, Service, Task, TaskState};
+use crate::reconcile::View;
+use crate::reconcile::slot::Past;
+use crate::spec::restart::STABLE;
+use crate::spec::{Mode, RestartCondition, RestartPolicy};
+use crate::time::Timestamp;
 
 /// The longest pause between two attempts.
 pub const MAX_DELAY: Duration = Duration::from_secs(30);
-/// A task that ran this long was no failure of its start.
-pub const STABLE: Duration = Duration::from_secs(30);
 
 /// Retries in one run of a scheduled job, unless its policy has another limit. With the default pauses they take three minutes.
 const MAX_SCHEDULED_RETRIES: u32 = 10;

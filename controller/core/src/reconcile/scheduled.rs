@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{Outcome, View};
+use super::View;
+use crate::command::plan::Outcome;
 use crate::{Availability, Change, Service, State, Task, Timestamp, generation};
 
 /// How long a run waits for its task on a silent node, where that may still be working, before it starts another.

@@ -1,24 +1,19 @@
 //! The tasks of a service, slot by slot: what all its reconcilers look at.
 
-use std::{
-    cell::LazyCell,
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::{
-    cluster_volume,
-    command::Change,
-    ids::{Ids, NodeId, ServiceId},
-    object::{Attempts, Availability, Desired, Node, Service, Task},
-    reconcile::Outcome,
-    schedule,
-    spec::Constraint,
-    state::State,
-    time::Timestamp,
-    volume,
-};
+use crate::command::Change;
+use crate::command::plan::Outcome;
+use crate::ids::{Ids, NodeId, ServiceId};
+use crate::object::{Attempts, Availability, Desired, Node, Service, Task};
+use crate::spec::Constraint;
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::{self, cluster};
+use crate::{placement, schedule};
 
 /// How often a prepared task looks whether its data is free.
 const WRITER_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -80,9 +75,9 @@ impl View {
         let group_node = service
             .as_ref()
             .filter(follows)
-            .and_then(|service| crate::colocation::node(state, &service.spec));
+            .and_then(|service| crate::volume::colocation::node(state, &service.spec));
         let group_node =
-            group_node.filter(|node| schedule::unavailability(node).is_none()).map(|node| node.id);
+            group_node.filter(|node| placement::unavailability(node).is_none()).map(|node| node.id);
         Self { state: state.clone(), service, slots, wanted, excluded, group_node }
     }
 
@@ -125,7 +120,7 @@ impl View {
         task.moves
             || self.group_node.is_some_and(|id| id != node.id)
             || node.availability == Availability::Drain
-                && cluster_volume::drained_holder(&self.state, task).is_none()
+                && cluster::drained_holder(&self.state, task).is_none()
             || current && self.excluded.contains(&node.id) && is_excluded()
     }
 }

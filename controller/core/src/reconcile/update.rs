@@ -7,21 +7,19 @@
 //!
 //! An update with a canary replaces only the first slots, and monitors their tasks until it is promoted.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use crate::{
-    command::{Change, Progress},
-    ids::Ids,
-    object::{Desired, Service, Task, TaskState, UpdateState},
-    reconcile::{
-        Outcome, View,
-        replace::{self, Stage},
-        slot::Slot,
-    },
-    routes::PortState,
-    spec::{FailureAction, UpdatePolicy},
-    time::Timestamp,
-};
+use crate::command::plan::Outcome;
+use crate::command::{Change, Progress};
+use crate::ids::Ids;
+use crate::object::{Desired, Service, Task, TaskState, UpdateState};
+use crate::reconcile::View;
+use crate::reconcile::replace::{self, Stage};
+use crate::reconcile::slot::Slot;
+use crate::routes::PortState;
+use crate::spec::{FailureAction, UpdatePolicy};
+use crate::time::Timestamp;
 
 /// Moves the update of one service on.
 pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {

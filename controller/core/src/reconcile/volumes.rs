@@ -5,15 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
-    cluster_volume,
-    command::Change,
-    ids::Ids,
-    object::{Desired, StackState, Volume},
-    reconcile::{Outcome, View},
-    time::Timestamp,
-    volume,
-};
+use crate::command::Change;
+use crate::command::plan::Outcome;
+use crate::ids::Ids;
+use crate::object::{Desired, StackState, Volume};
+use crate::reconcile::View;
+use crate::time::Timestamp;
+use crate::volume::{self, cluster};
 
 /// Records where the volumes are that the tasks of one service have.
 pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
@@ -22,9 +20,8 @@ pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
     let Some(service) = view.service.as_ref().filter(|service| !service.spec.mode.is_global()) else {
         return outcome;
     };
-    let evicted = state
-        .tasks_of_service(&service.id)
-        .filter(|task| task.is_wanted() && cluster_volume::evicts(state, task));
+    let evicted =
+        state.tasks_of_service(&service.id).filter(|task| task.is_wanted() && cluster::evicts(state, task));
     outcome.changes.extend(evicted.map(|task| Change::Desire { task: task.id, desired: Desired::Shutdown }));
     let Some(stack) = state.stack_of(&service.spec.container) else { return outcome };
     if !state.records_volumes()

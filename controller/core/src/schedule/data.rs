@@ -2,24 +2,21 @@
 
 use std::sync::Arc;
 
-use super::{
-    filter::{first_reason, fits_while_drained, summary},
-    problem::{Need, Problem},
-    refusal, say,
-    turn::{key, values},
-};
-use crate::{
-    apply::{self, carry_out},
-    cluster_volume,
-    command::Change,
-    ids::NodeId,
-    object::{Desired, Service, Task},
-    protection,
-    spec::ServiceSpec,
-    state::State,
-    time::Timestamp,
-    volume::{self, Source, group},
-};
+use super::filter::{first_reason, fits_while_drained, summary};
+use super::problem::{Need, Problem};
+use super::turn::{key, values};
+use super::{refusal, say};
+use crate::apply::carry_out;
+use crate::command::Change;
+use crate::ids::NodeId;
+use crate::object::{Desired, Node, Service, Task};
+use crate::placement::{self, ability};
+use crate::schedule;
+use crate::spec::ServiceSpec;
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::cluster::group::Group;
+use crate::volume::{self, Source, cluster, group, protection};
 
 /// Whether a task is placed here and not with its like.
 pub(super) fn has_data(state: &State, task: &Task) -> bool {
@@ -46,8 +43,8 @@ pub(super) fn place(
     let claims = volume::claims(state, task, problem.rows[ordinal].node);
     let mut changes = Vec::new();
     let mut claimed = state.clone();
-    for claim in cluster_volume::claims(state, task, problem.rows[ordinal].node) {
-        if let Err(refusal) = apply::cluster_volume::carry_out(&mut claimed, &claim, now) {
+    for claim in cluster::claims(state, task, problem.rows[ordinal].node) {
+        if let Err(refusal) = crate::volume::cluster::apply::carry_out(&mut claimed, &claim, now) {
             return Vec::from_iter(say(task, &format!("cannot create its volume: {refusal}")));
         }
         changes.push(Change::Volume(Box::new(claim)));
@@ -83,15 +80,13 @@ fn choose(
     if protection::is_learning(state) {
         return Err("waits for all nodes to tell the restored controllers what data they have".to_owned());
     }
-    if let Some(volume) =
-        cluster_volume::of_slot(state, &task.spec, task.slot).find(|volume| volume.stops_tasks())
-    {
+    if let Some(volume) = cluster::of_slot(state, &task.spec, task.slot).find(|volume| volume.stops_tasks()) {
         let what = if volume.is_finishing() { "moved" } else { "restored" };
         return Err(format!("waits for its data: volume {} is being {what}", volume.name));
     }
-    crate::colocation::tasks_to_join(state, &task.spec, task.slot)
+    crate::volume::colocation::tasks_to_join(state, &task.spec, task.slot)
         .map_err(|owner| format!("waits for a task of {owner}, whose namespaces it joins"))?;
-    let drained = cluster_volume::drained_holder(state, task).and_then(|node| problem.ordinal(&node.id));
+    let drained = cluster::drained_holder(state, task).and_then(|node| problem.ordinal(&node.id));
     let drained = drained.filter(|ordinal| fits_while_drained(&problem.rows[*ordinal], need));
     let ordinal =
         match drained.map_or_else(|| last_node(state, problem, need, task), |ordinal| Ok(Some(ordinal)))? {
@@ -216,4 +211,22 @@ fn await_writers(state: &State, task: &Task, node: &NodeId) -> Result<(), String
         }
     }
     Ok(())
+}
+
+impl Group<'_> {
+    /// Why its tasks could not run on a node if their data were there. With `needs_room`, also for what others have taken.
+    #[must_use]
+    pub fn refusal(&self, state: &State, node: &Node, needs_room: bool) -> Option<String> {
+        let lacking = |name: &String| {
+            ability::Ability::lacking(
+                node,
+                &state.known_volume(name).filter(|volume| volume.holder != Some(node.id))?.options,
+            )
+        };
+        if let Some(ability) = self.names.iter().find_map(lacking) {
+            return Some(format!("node {} {}", node.name, placement::Reason::Lacks(ability)));
+        }
+        let of_scheduler = || schedule::refusal_of_group(state, self, node, needs_room);
+        cluster::version_obstacle(node).or_else(|| Some(format!("node {} {}", node.name, of_scheduler()?)))
+    }
 }

@@ -1,30 +1,28 @@
 //! Nodes as rows of numbers, and what a task needs.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
-use crate::colocation;
-use crate::{
-    ids::{NodeId, ServiceId},
-    object::{Node, Service, Task, TaskSpec, TaskState, Volume},
-    reconcile::restart::STABLE,
-    resources::{GenericResources, Resources, generic},
-    schedule::filter::first_reason,
-    spec::{Constraint, PublishedPort, Strategy, constraint::Subject, placement::preference},
-    state::State,
-    time::Timestamp,
-    volume,
-};
+use crate::ids::{NodeId, ServiceId};
+use crate::object::{Node, Service, Task, TaskSpec, TaskState, Volume};
+use crate::placement::{self, ability};
+use crate::resources::{GenericResources, Resources, generic};
+use crate::schedule::filter::first_reason;
+use crate::spec::constraint::Subject;
+use crate::spec::placement::preference;
+use crate::spec::restart::STABLE;
+use crate::spec::{Constraint, PublishedPort, Strategy};
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::{self, colocation};
 
 /// How long a failure speaks against a node.
 const REMEMBERED: Duration = Duration::from_secs(300);
 
 /// One node.
 #[derive(Debug)]
-pub(super) struct Row<'a> {
+pub(crate) struct Row<'a> {
     pub(super) node: &'a Node,
     pub(super) free: Resources,
     /// What is free of generic resources.
@@ -40,7 +38,7 @@ pub(super) struct Row<'a> {
     /// Whether a task was prepared here from the same image.
     pub(super) has_image: bool,
     /// Ports of the node itself that its tasks have.
-    pub(super) ports: Vec<PublishedPort>,
+    pub(crate) ports: Vec<PublishedPort>,
 }
 
 impl<'a> Row<'a> {
@@ -115,8 +113,8 @@ impl<'a> Row<'a> {
 
 /// All nodes, in the order of their ids.
 #[derive(Debug)]
-pub(super) struct Problem<'a> {
-    pub(super) rows: Vec<Row<'a>>,
+pub(crate) struct Problem<'a> {
+    pub(crate) rows: Vec<Row<'a>>,
     ordinals: BTreeMap<NodeId, usize>,
     /// Eighths of the load, tasks and ordinal of all rows: the order in which those rank that are alike otherwise.
     emptiest: BTreeSet<(u32, u32, usize)>,
@@ -183,13 +181,13 @@ impl<'a> Problem<'a> {
 
 /// What one task asks of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Need {
+pub(crate) struct Need {
     pub(super) reserved: Resources,
     /// Units of generic resources.
     pub(super) generic: BTreeMap<String, u32>,
     pub(super) constraints: Vec<Constraint>,
     /// Ports of the node itself.
-    pub(super) ports: Vec<PublishedPort>,
+    pub(crate) ports: Vec<PublishedPort>,
     /// It names no network: it is on `ingress`, or on the node's bridge if `ingress` was removed.
     pub(super) uses_default_network: bool,
     /// The most tasks of the service on one node; 0: as many as fit.
@@ -200,7 +198,7 @@ pub(super) struct Need {
     /// What the node must have of its stack's data.
     pub(super) volumes: Vec<Arc<Volume>>,
     /// What its volumes need of a node.
-    pub(super) abilities: Vec<super::Ability>,
+    pub(super) abilities: Vec<ability::Ability>,
     /// The node of the services that it is colocated with.
     pub(super) beside: Option<NodeId>,
 }
@@ -220,7 +218,7 @@ impl Need {
             strategy: placement.strategy,
             beside: None,
             volumes: Vec::new(),
-            abilities: super::Ability::of_task(spec),
+            abilities: ability::Ability::of_task(spec),
         }
     }
 
@@ -233,7 +231,8 @@ impl Need {
             let joined =
                 colocation::tasks_to_join(state, spec, slot).ok().and_then(|tasks| tasks.first()?.node);
             let of_group = || {
-                colocation::node(state, &service.spec).filter(|node| super::unavailability(node).is_none())
+                colocation::node(state, &service.spec)
+                    .filter(|node| placement::unavailability(node).is_none())
             };
             need.beside = joined.or_else(|| Some(of_group()?.id));
             // A member that no node matches must not keep the others from running.

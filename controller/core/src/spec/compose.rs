@@ -19,7 +19,7 @@ pub struct ComposeService {
     pub creatable_paths: BTreeSet<String>,
 }
 
-/// Where a service has to run, although no constraint says so. See [`crate::colocation`].
+/// Where a service has to run, although no constraint says so. See [`crate::volume::colocation`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Affinity {

@@ -5,11 +5,12 @@
 //! counts as empty. Letters may be large or small.
 
 use core::net::IpAddr;
-use std::{borrow::Cow, fmt};
+use std::borrow::Cow;
+use std::fmt;
 
 use container_spec::architecture::kernel_name;
 
-use crate::{object::Node, spec::Subnet};
+use crate::spec::Subnet;
 
 /// A constraint that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,24 +61,7 @@ impl Subject {
         })
     }
 
-    /// What a node has of it.
-    #[must_use]
-    pub fn of<'a>(&self, node: &'a Node) -> &'a str {
-        let description = &node.description;
-        match self {
-            Self::Id => node.id.as_str(),
-            Self::Hostname => &node.name,
-            Self::Ip => description.address.rsplit_once(':').map_or("", |(host, _)| host),
-            Self::Role if node.is_manager => "manager",
-            Self::Role => "worker",
-            Self::Os => &description.os,
-            Self::Architecture => &description.architecture,
-            Self::Label(label) => node.label(label),
-            Self::EngineLabel(label) => description.labels.get(label).map_or("", String::as_str),
-        }
-    }
-
-    fn is_equal(&self, found: &str, value: &str) -> bool {
+    pub(crate) fn is_equal(&self, found: &str, value: &str) -> bool {
         match self {
             Self::Ip => is_within(found.trim_matches(['[', ']']), value),
             Self::Architecture => kernel_name(found).eq_ignore_ascii_case(kernel_name(value)),
@@ -115,12 +99,12 @@ impl fmt::Display for Subject {
 /// One parsed constraint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Constraint {
-    subject: Subject,
-    equal: bool,
-    value: String,
-    is_legacy: bool,
+    pub(crate) subject: Subject,
+    pub(crate) equal: bool,
+    pub(crate) value: String,
+    pub(crate) is_legacy: bool,
     /// Nobody wrote it: the value lists the architectures of the image, of which a node must run one.
-    is_of_image: bool,
+    pub(crate) is_of_image: bool,
 }
 
 impl Constraint {
@@ -152,16 +136,6 @@ impl Constraint {
             is_legacy: false,
             is_of_image: true,
         })
-    }
-
-    /// Whether `node` may run what this constrains.
-    #[must_use]
-    pub fn allows(&self, node: &Node) -> bool {
-        if self.is_of_image {
-            return self.value.split(", ").any(|architecture| node.description.runs(architecture));
-        }
-        let allows_all = self.is_legacy && self.equal && self.value.eq_ignore_ascii_case("worker");
-        allows_all || self.subject.is_equal(self.subject.of(node), &self.value) == self.equal
     }
 
     /// With the meaning that it had before generation 7; see [`crate::ContainerSpec::exact_roles`].

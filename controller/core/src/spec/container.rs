@@ -86,6 +86,15 @@ impl ContainerSpec {
     }
 }
 
+/// Marks a one-off job and its container. Its value is the name of the origin.
+pub const LABEL: &str = "roadstead.one-off";
+
+/// Whether this is the container of a one-off job.
+#[must_use]
+pub fn is_one_off(container: &ContainerSpec) -> bool {
+    container.labels.contains_key(LABEL)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{SpecError, validate::broken};
+use super::SpecError;
+use super::validate::broken;
 
 /// The most secrets and configs one container may have.
 const MAX_FILES: usize = 64;
@@ -85,7 +86,7 @@ impl ServiceFile {
         if self.is_archive && !self.variable.is_empty() {
             return Err(format!("{} is an archive, and cannot be a variable", self.source));
         }
-        let is_distributed = super::registry(&self.image) == crate::peers::CLUSTER
+        let is_distributed = super::registry(&self.image) == super::image::CLUSTER
             && container_spec::image::pinned(&self.image).is_some();
         if !(self.image.is_empty() || self.is_archive && is_distributed) {
             return Err("only an archive has an image, and that is a distributed one".to_owned());

@@ -2,6 +2,9 @@
 
 pub use container_spec::image::{is_digest, registry};
 
+/// The registry in references to images that were distributed to the cluster.
+pub const CLUSTER: &str = "cluster.invalid";
+
 /// Text of a refused reference that is repeated.
 const SHOWN: usize = 300;
 

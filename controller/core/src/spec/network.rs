@@ -5,11 +5,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::object::{INGRESS, INGRESS_OPTION};
-use crate::spec::{
-    SpecError, Subnet, subnet,
-    validate::{broken, labels},
-};
+use crate::spec::validate::{broken, labels};
+use crate::spec::{SpecError, Subnet, subnet};
+
+/// The network that a cluster starts with: every node is on it, and so are the tasks of services that name no other.
+pub const INGRESS: &str = "ingress";
+
+/// The option that makes a network with another name the ingress network. It answers to [`INGRESS`] too.
+pub const INGRESS_OPTION: &str = "roadstead.ingress";
 
 /// Where the addresses of one family come from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// A task that ran this long was no failure of its start.
+pub(crate) const STABLE: Duration = Duration::from_secs(30);
+
 /// After which end a task is replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

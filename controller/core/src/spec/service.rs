@@ -1,16 +1,17 @@
 //! The specification of a service: how many of which container, published where, updated how.
 
 use core::net::IpAddr;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
 
-use container_spec::{autoscale::Autoscale, canary::Canary, route::Route};
+use container_spec::autoscale::Autoscale;
+use container_spec::canary::Canary;
+use container_spec::route::Route;
 use serde::{Deserialize, Serialize};
 
-use super::{Affinity, ComposeService, constraint::Constraint};
+use super::constraint::Constraint;
+use super::{Affinity, ComposeService};
 use crate::spec::{ContainerSpec, Mode, Options, Placement, RestartPolicy, Schedule, UpdatePolicy};
 
 /// Transport of a published port.
@@ -264,16 +265,16 @@ impl ServiceSpec {
         let mut keeps =
             self.options.mounts.iter().filter_map(|mount| mount.volume.options.get("backup-keep"));
         if keeps.any(|keep| keep.contains(|unit: char| unit.is_ascii_uppercase() || "yw".contains(unit))) {
-            return crate::protection::GENERATION;
+            return crate::generation::PROTECTION;
         }
         if self.follow.is_some() {
-            return crate::registry::GENERATION;
+            return crate::generation::REGISTRY;
         }
         if !self.container.architectures.is_empty() {
             return 11;
         }
         if self.autoscale.is_some() || self.canary.is_some() {
-            return crate::steering::GENERATION;
+            return crate::generation::STEERING;
         }
         if self.container.logging.has_collector() {
             return 9;

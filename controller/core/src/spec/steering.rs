@@ -5,6 +5,9 @@ use container_spec::autoscale::{Autoscale, Cpu};
 use super::validate::broken;
 use crate::spec::{MAX_REPLICAS, Mode, ServiceSpec, SpecError};
 
+/// A load within this fraction of the target changes nothing.
+pub(crate) const TOLERANCE: f64 = 0.1;
+
 impl ServiceSpec {
     /// Whether it was scaled to zero, and the next request starts a task.
     #[must_use]
@@ -85,9 +88,7 @@ fn conflict(spec: &ServiceSpec, policy: &Autoscale) -> Option<String> {
         "min=0, rps and concurrency need a route, because routers count the requests; add one".to_owned()
     } else if policy.min == 0 && !spec.ports.is_empty() {
         "a connection to a published port wakes no service; remove the port, or set min=1".to_owned()
-    } else if limit > 0.0
-        && spec.cpu_target().is_some_and(|target| target * (1.0 + crate::steering::TOLERANCE) >= limit)
-    {
+    } else if limit > 0.0 && spec.cpu_target().is_some_and(|target| target * (1.0 + TOLERANCE) >= limit) {
         format!(
             "tasks limited to {limit} cores cannot exceed this cpu target; choose at most 90% of the limit"
         )

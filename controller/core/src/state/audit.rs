@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use rpds::QueueSync;
 
+use super::State;
+use crate::event::Event;
 use crate::object::AuditEntry;
+use crate::time::Timestamp;
 
 /// So many entries are kept.
 const KEPT: usize = 5_000;
@@ -36,4 +39,36 @@ impl Audit {
     pub(crate) fn entries(&self) -> impl Iterator<Item = &Arc<AuditEntry>> {
         self.entries.iter()
     }
+}
+
+/// Notes what was done elsewhere.
+pub(crate) fn note(state: &mut State, user: &str, action: &str, object: &str, at: Timestamp) -> Vec<Event> {
+    let known = user.parse().ok().and_then(|id| state.user(&id));
+    let name = known.map_or_else(|| user.to_owned(), |user| user.name.clone());
+    write(state, name, action, object.to_owned(), String::new(), at);
+    vec![Event::Noted]
+}
+
+/// The most bytes of a text in an entry.
+const MAX_TEXT_BYTES: usize = 256;
+
+/// Writes an entry.
+pub(crate) fn write(
+    state: &mut State,
+    user: String,
+    action: &str,
+    object: String,
+    refused: String,
+    at: Timestamp,
+) {
+    let short = |text: String| match text.char_indices().nth(MAX_TEXT_BYTES) {
+        Some((end, _)) => text[..end].to_owned(),
+        None => text,
+    };
+    let number = state.audit.last() + 1;
+    let action = short(action.to_owned());
+    let entry =
+        AuditEntry { number, at, user: short(user), action, object: short(object), refused: short(refused) };
+    state.begin();
+    state.audit.push(Arc::new(entry));
 }

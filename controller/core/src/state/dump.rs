@@ -1,22 +1,24 @@
 //! The State as plain lists, for snapshots. Each revision of a service is written once, however many tasks
 //! carry it, and is shared again after reading.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    follow::Followed,
-    ids::{NodeId, ServiceId, TaskId},
-    object::{
-        AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task,
-        TaskSpec, Token, User, Volume, alert::Alerting, cluster_volume::ClusterVolume,
-        protection::Protection, routing::Routing,
-    },
-    registry::Registry,
-    state::{Index, State},
-    trust::Trust,
+use crate::ids::{NodeId, ServiceId, TaskId};
+use crate::object::alert::Alerting;
+use crate::object::cluster_volume::ClusterVolume;
+use crate::object::protection::Protection;
+use crate::object::registry::Registry;
+use crate::object::routing::Routing;
+use crate::object::source::Followed;
+use crate::object::trust::Trust;
+use crate::object::{
+    AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task, TaskSpec,
+    Token, User, Volume,
 };
+use crate::state::{Index, State};
 
 /// A dump that contradicts itself.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

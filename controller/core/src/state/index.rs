@@ -10,19 +10,19 @@ use std::collections::BTreeSet;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
+use crate::ids::{FileId, NetworkId, NodeId, ServiceId, TaskId};
+use crate::object::{
+    AttachedContainer, Network, NetworkAddress, Node, NodeStatus, STACK_LABEL, Service, Task,
+};
+use crate::resources::Resources;
+use crate::spec::network::INGRESS;
+use crate::spec::{FileKind, PublishedPort};
+use crate::time::Timestamp;
+
 pub(crate) use self::{
     held::Held,
     members::{EVERYWHERE, Member, Members},
     touches::Touches,
-};
-use crate::{
-    ids::{FileId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{
-        AttachedContainer, INGRESS, Network, NetworkAddress, Node, NodeStatus, STACK_LABEL, Service, Task,
-    },
-    resources::Resources,
-    spec::{FileKind, PublishedPort},
-    time::Timestamp,
 };
 
 /// What the unfinished tasks on a node hold.
@@ -286,7 +286,7 @@ impl Index {
         for network in service.templates().filter_map(|template| template.networks.first()) {
             self.members.route(*network, comes);
         }
-        for (name, _) in service.spec.routes.iter().filter_map(crate::routes::auth_service) {
+        for (name, _) in service.spec.routes.iter().filter_map(crate::object::routing::auth_service) {
             let count = self.auth_services.get(name).copied().unwrap_or(0);
             match if comes { count + 1 } else { count.saturating_sub(1) } {
                 0 => _ = self.auth_services.remove_mut(name),

@@ -2,17 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::{
-    check::{self, Violation},
-    ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
-    object::{
-        AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, NodeStatus, Service, Task,
-        Token, User,
-    },
-    spec::{FileKind, PublishedPort},
-    state::{State, Usage},
-    time::Timestamp,
+use crate::ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId};
+use crate::object::{
+    AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, NodeStatus, Service, Task,
+    Token, User,
 };
+use crate::spec::{FileKind, PublishedPort};
+use crate::state::{State, Usage};
+use crate::time::Timestamp;
 
 impl State {
     /// Grows with every command that changed something.
@@ -333,11 +330,5 @@ impl State {
     #[must_use]
     pub fn placement_version(&self) -> u64 {
         self.index.placement
-    }
-
-    /// Every broken invariant; empty unless there is a bug.
-    #[must_use]
-    pub fn check(&self) -> Vec<Violation> {
-        check::check(self)
     }
 }

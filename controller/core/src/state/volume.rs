@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::{
-    cluster_volume,
-    ids::ServiceId,
-    object::{Volume, cluster_volume::ClusterVolume, protection::Protection},
-    state::State,
-};
+use crate::object::Volume;
+use crate::object::cluster_volume::ClusterVolume;
+use crate::object::protection::Protection;
+use crate::state::State;
 
 impl State {
     /// The record of a stack's volume or host path.
@@ -73,31 +71,6 @@ impl State {
             .max(self.index.nodes_version)
             .max(self.index.routing)
             .max(self.index.services_version)
-    }
-
-    pub(crate) fn put_cluster_volume(&mut self, volume: ClusterVolume) {
-        let old = self.cluster_volumes.get(&volume.name).cloned().unwrap_or_default();
-        if *old == volume {
-            return;
-        }
-        self.index.cluster_volumes = self.version;
-        let for_tasks = |it: &ClusterVolume| {
-            (it.holder, it.moving.is_some(), it.stops_tasks(), it.move_failure.is_some(), it.is_plain)
-        };
-        let only_gets_an_id = volume.is_plain && old.holder.is_none() && !volume.stops_tasks();
-        if for_tasks(&old) != for_tasks(&volume) && !only_gets_an_id {
-            self.index.placement = self.version;
-            let of_tasks = cluster_volume::tasks_with(self, &volume.name).map(|task| task.service);
-            let of_specs = cluster_volume::services_mounting(self, &volume.name).map(|service| service.id);
-            for service in of_tasks.chain(of_specs).collect::<Vec<ServiceId>>() {
-                self.index.touch_service(service, self.version);
-            }
-        }
-        if volume.holder.is_none() && volume.copies.is_empty() {
-            self.cluster_volumes.remove_mut(&volume.name);
-        } else {
-            self.cluster_volumes.insert_mut(volume.name.clone(), Arc::new(volume));
-        }
     }
 
     pub(crate) fn put_volume(&mut self, volume: Arc<Volume>) {

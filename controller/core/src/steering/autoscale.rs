@@ -3,20 +3,20 @@
 //! It scales up as soon as the mean load asks for it. It scales down only to the highest recommendation of a whole delay,
 //! and while the load is not fully known it recommends no fewer replicas than there are.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    time::Duration,
-};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
-use container_spec::{autoscale::Autoscale, settings::Amount};
+use container_spec::autoscale::Autoscale;
+use container_spec::settings::Amount;
 
 use super::drain::Draining;
-use super::{
-    TOLERANCE,
-    load::{Samples, Signal},
-    scale,
-};
-use crate::{command::Command, object::Service, state::State, time::Timestamp};
+use super::load::{Samples, Signal};
+use super::scale;
+use crate::command::Command;
+use crate::object::Service;
+use crate::spec::steering::TOLERANCE;
+use crate::state::State;
+use crate::time::Timestamp;
 
 /// The times over which load is averaged. Requests come unevenly, so they have a long window, and a short one for bursts.
 const TASK_WINDOW: Duration = Duration::from_secs(10);

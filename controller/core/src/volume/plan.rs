@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use container_spec::{
-    image,
-    mount::{Kind, Mount, Storage},
-};
+use container_spec::image;
+use container_spec::mount::{Kind, Mount, Storage};
 
-use super::{Source, anonymous_target, covers, group::all_sources, is_covered, locate, title};
-use crate::{cluster_volume::owner, object::STACK_LABEL, protection, spec::ServiceSpec, state::State};
+use super::cluster::owner;
+use super::group::all_sources;
+use super::{Source, anonymous_target, covers, is_covered, locate, protection};
+use crate::object::STACK_LABEL;
+use crate::object::volume::title;
+use crate::spec::ServiceSpec;
+use crate::state::State;
 
 /// The other stack that sets the options of a volume.
 #[must_use]
@@ -29,7 +32,7 @@ fn is_same_image(one: &ServiceSpec, other: &ServiceSpec) -> bool {
         let built = spec
             .labels
             .get(STACK_LABEL)
-            .and_then(|stack| name.strip_prefix(&format!("{}/{stack}-", crate::peers::CLUSTER)));
+            .and_then(|stack| name.strip_prefix(&format!("{}/{stack}-", crate::spec::image::CLUSTER)));
         Some(built.unwrap_or(&name).to_owned())
     };
     let digest = |spec: &ServiceSpec| image::split(&spec.container.image).2.map(str::to_owned);

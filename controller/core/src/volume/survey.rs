@@ -4,21 +4,18 @@
 mod new_path;
 mod room;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use container_spec::mount::Kind;
 
-use super::{Source, group, locate, plan, tasks_with, title, whereabouts};
-use crate::{
-    cluster_volume,
-    ids::NodeId,
-    object::{Node, Volume, cluster_volume::ClusterVolume},
-    spec::ServiceSpec,
-    state::State,
-};
+use super::{Source, cluster, group, locate, plan, tasks_with, whereabouts};
+use crate::ids::NodeId;
+use crate::object::cluster_volume::ClusterVolume;
+use crate::object::volume::title;
+use crate::object::{Node, Volume};
+use crate::spec::ServiceSpec;
+use crate::state::State;
 
 /// How many missing volumes and paths one message names.
 const MAX_REFUSALS: usize = 10;
@@ -211,7 +208,7 @@ impl<'a> Surveyor<'a> {
             !is_shared && self.state.volume(self.stack, name).is_none_or(|record| known.is_meant_by(record))
         };
         if let Some(owned) = self.state.known_volume(name).filter(is_meant) {
-            if cluster_volume::is_gone(self.state, owned) {
+            if cluster::is_gone(self.state, owned) {
                 let stranger = self.holders(name).next().map(|(node, _)| format!("; node {0} has other data of that name, to take with: ctl volume adopt --node {0} {name}", node.name));
                 return Err(
                     whereabouts(self.state, &owned.placement(self.stack)) + &stranger.unwrap_or_default()

@@ -6,16 +6,13 @@ mod world;
 
 use std::time::Duration;
 
-use controller_core::{
-    NodeDescription,
-    certificates::{account, routers::Delivery},
-    object::routing::{Issued, Issuer, RouteSettings, Routing, RoutingChange},
-};
+use controller_core::NodeDescription;
+use controller_core::object::routing::{Issued, Issuer, RouteSettings, Routing, RoutingChange};
+use controller_core::routes::certificates::routers::Delivery;
+use controller_core::routes::certificates::{self, account};
 
-use self::{
-    authority::{DAY, HOUR},
-    world::{PRIVATE, PUBLIC, STAGING, World},
-};
+use self::authority::{DAY, HOUR};
+use self::world::{PRIVATE, PUBLIC, STAGING, World};
 
 const WWW: &str = "www.shop.com";
 const API: &str = "api.shop.com";
@@ -96,7 +93,7 @@ fn hosts_below_a_wildcard_use_its_certificate_for_as_long_as_that_is_renewed() {
     world.set_routes(0, &["api.shop.com/v2=80"]);
     world.turn(HOUR);
     assert_eq!(served(&world, API), wildcard, "until it has its own");
-    assert!(controller_core::certificates::in_use(&world.cluster.state).contains_key(ANY));
+    assert!(certificates::in_use(&world.cluster.state).contains_key(ANY));
     world.faults.validations_fail = false;
     world.turn(HOUR);
     assert_eq!(world.host(API).served().map(|(owner, _)| owner), Some(API));

@@ -1,9 +1,8 @@
 //! Where a cluster volume is created, and what is said of its lease.
 
-use controller_core::{
-    GENERATION, NodeDescription,
-    health::{Observed, findings},
-};
+use controller_core::finding::Observed;
+use controller_core::health::findings;
+use controller_core::{GENERATION, NodeDescription};
 
 use crate::cluster::{Cluster, NODE};
 use crate::volumes::{manage, mounting, nodes};

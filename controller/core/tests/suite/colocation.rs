@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use container_spec::isolation::{Device, NetworkMode};
 use controller_core::spec::ComposeService;
+use controller_core::volume::colocation;
 use controller_core::volume::survey::{Answers, Found, Survey};
-use controller_core::{Availability, Command, ServiceSpec, colocation};
+use controller_core::{Availability, Command, ServiceSpec};
 
 use crate::cluster::Cluster;
 use crate::volumes::{constrained, crash, deployed, mounting, nodes, set, wanted, with_options};

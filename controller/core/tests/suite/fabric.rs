@@ -1,14 +1,14 @@
 //! The cluster's networks: who gets which address, and what each node is told.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use controller_core::network::fabric::{
+    FabricChanges, FabricDiff, FabricNode, FabricService, FabricTask, fabric,
+};
 use controller_core::{
     Command, EndpointMode, INGRESS, NetworkAddress, NetworkId, NetworkSpec, NodeId, PortMode, PublishedPort,
     ServiceId, ServiceNetwork, State, Subnet, TaskId, TaskState,
-    fabric::{FabricChanges, FabricDiff, FabricNode, FabricService, FabricTask, fabric},
 };
 
 use crate::cluster::{Cluster, NODE, spec};

@@ -2,20 +2,15 @@
 
 use std::time::Duration;
 
-use controller_core::{
-    Command, Mode, RestartCondition, Schedule, Sealed, ServiceSpec, TaskState,
-    alerts::Timers,
-    health::{Observed, Traffic, findings},
-    object::{
-        alert::{AlertChange, Finding, Receiver, ReceiverKind, Severity, Silence},
-        routing::{Issued, Issuer, KeyPair, RoutingChange},
-    },
-};
+use controller_core::alerts::Timers;
+use controller_core::finding::{Observed, Traffic};
+use controller_core::health::findings;
+use controller_core::object::alert::{AlertChange, Finding, Receiver, ReceiverKind, Severity, Silence};
+use controller_core::object::routing::{Issued, Issuer, KeyPair, RoutingChange};
+use controller_core::{Command, Mode, RestartCondition, Schedule, Sealed, ServiceSpec, TaskState};
 
-use crate::{
-    agent::Behaviour,
-    cluster::{Cluster, spec},
-};
+use crate::agent::Behaviour;
+use crate::cluster::{Cluster, spec};
 
 fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)

@@ -1,11 +1,10 @@
 //! Which distributed images the nodes keep, and which nodes hold copies.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use controller_core::{
-    Availability, Command,
-    images::{ClusterImages, cluster_images},
-};
+use controller_core::image::distribution::{ClusterImages, cluster_images};
+use controller_core::{Availability, Command};
 
 use crate::cluster::{Cluster, NODE, spec};
 

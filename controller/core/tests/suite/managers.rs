@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use controller_core::object::INGRESS_OPTION;
+use controller_core::spec::network::INGRESS_OPTION;
 use controller_core::{
     Command, INGRESS, Mode, NetworkSpec, NodeDescription, PublishedPort, Refusal, Release, ServiceSpec,
     Subnet, UpdateState,

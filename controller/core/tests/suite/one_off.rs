@@ -1,13 +1,15 @@
 //! One-off commands: what they take from their origin, where they run, and that they run once.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use std::time::Duration;
 
+use controller_core::assign::assignments;
+use controller_core::one_off::{self, Overrides};
+use controller_core::rollout::{self, Next};
+use controller_core::spec::container;
 use controller_core::{
     Availability, Command, ContainerSpec, Desired, PublishedPort, ServiceNetwork, StackRevision, StackState,
     StackStep, Task, TaskState,
-    assign::assignments,
-    one_off::{self, Overrides},
-    rollout::{self, Next},
 };
 
 use crate::cluster::{Cluster, spec};
@@ -81,7 +83,7 @@ fn a_job_has_the_settings_of_its_origin_and_none_of_its_traffic() {
     assert!(job.ports.is_empty() && job.networks[0].aliases.is_empty() && job.container.command.is_empty());
     assert_eq!([&job.networks[0].network, &job.container.user], ["back", "app"]);
     assert_eq!(job.container.env, ["B=web", "A=2"]);
-    assert_eq!(job.container.labels.keys().collect::<Vec<_>>(), [one_off::LABEL]);
+    assert_eq!(job.container.labels.keys().collect::<Vec<_>>(), [container::LABEL]);
     assert_eq!(job.options.health.as_ref().unwrap().test, ["NONE"]);
     assert_eq!(one_off::name(&"x".repeat(63), &cluster.service(&name).id).len(), 63);
 }

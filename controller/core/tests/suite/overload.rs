@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use controller_core::{
-    Command, INGRESS, Input, NodeDescription, Order, UpdateState,
-    health::{Observed, findings},
-};
+use controller_core::finding::Observed;
+use controller_core::health::findings;
+use controller_core::{Command, INGRESS, Input, NodeDescription, Order, UpdateState};
 
 use crate::agent::Behaviour;
 use crate::cluster::{Cluster, spec};

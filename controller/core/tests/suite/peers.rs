@@ -1,10 +1,8 @@
 //! Which nodes are told of each other, so that they can share a service's image.
 
-use controller_core::{
-    Input, NodeId,
-    assign::assignments,
-    peers::{ImagePeer, image_peers},
-};
+use controller_core::assign::assignments;
+use controller_core::image::peers::{ImagePeer, image_peers};
+use controller_core::{Input, NodeId};
 
 use crate::cluster::{Cluster, NODE, spec};
 

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use controller_core::{
-    Command, ImageSource, Refusal,
-    follow::{Step, step},
-    registry::{Change, Edit, Manifest, Settings, retention},
-};
+use controller_core::image::follow::{Step, step};
+use controller_core::image::registry::retention;
+use controller_core::object::registry::{Change, Edit, Manifest, Settings};
+use controller_core::{Command, ImageSource, Refusal};
 
 use crate::cluster::{Cluster, spec};
 

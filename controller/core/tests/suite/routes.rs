@@ -1,14 +1,15 @@
 //! Routes lead to tasks whose ports accept connections, and updates, moves and deploys wait for that.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
+use controller_core::network::fabric::fabric;
+use controller_core::rollout::{self, Next};
 use controller_core::{
     Command, Convergence, FailureAction, Input, NodeDescription, Order, RoutePorts, STACK_LABEL, ServiceSpec,
     StackContent, StackRevision, StackService, StackStep, TaskState, TaskStatus, Timestamp, UpdateState,
-    convergence,
-    fabric::fabric,
-    rollout::{self, Next},
-    routes,
+    convergence, routes,
 };
 
 use crate::cluster::{Cluster, spec};

@@ -1,11 +1,12 @@
 //! The switch to encryption, the choice of relays, hosts that come back, and what nodes cannot do.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use controller_core::{
-    Command, GENERATION, NodeDescription,
-    underlay::{Change, Encryption, NodeHealth, PathFault, RELAY_LABEL, Settings, finish_switch, relays},
-};
+use controller_core::finding::{NodeHealth, PathFault};
+use controller_core::network::underlay::{RELAY_LABEL, finish_switch, relays};
+use controller_core::object::underlay::{Change, Encryption, Settings};
+use controller_core::{Command, GENERATION, NodeDescription};
 
 use crate::cluster::{Cluster, NODE};
 use crate::volumes::{manage, mounting, nodes};

@@ -1,12 +1,16 @@
 //! Tasks stay with their data, wait for it, and never write to it two at a time.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-use container_spec::{mount, task::TaskOptions};
+use container_spec::mount;
+use container_spec::task::TaskOptions;
+use controller_core::explain::explain;
+use controller_core::network::fabric::fabric;
 use controller_core::{
     Availability, Command, DISK_FULL, Desired, GENERATION, NodeDescription, Order, Refusal, Release,
-    STACK_LABEL, ServiceSpec, StackStep, Task, TaskState, UpdateState, Volume, cluster_volume,
-    explain::explain, fabric::fabric,
+    STACK_LABEL, ServiceSpec, StackStep, Task, TaskState, UpdateState, Volume, generation,
 };
 
 use crate::agent::Behaviour;
@@ -182,7 +186,7 @@ fn a_drain_stops_a_task_with_data_and_its_slot_says_what_it_waits_for() {
 
 #[test]
 fn a_task_restarts_on_a_drained_node_that_its_volume_is_leaving_unless_the_disk_is_full() {
-    let agent_generation = cluster_volume::GENERATION;
+    let agent_generation = generation::CLUSTER_VOLUME;
     let description = NodeDescription { capacity: NODE, agent_generation, ..NodeDescription::default() };
     let mut cluster = Cluster::empty();
     let id = cluster.join_with("n1", description.clone());

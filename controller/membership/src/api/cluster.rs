@@ -2,9 +2,9 @@
 
 use controller_api::convert::underlay;
 use controller_core::Cluster;
-use controller_core::control::LEASE;
+use controller_core::network::underlay::Underlay;
 use controller_core::object::ABSENCE;
-use controller_core::underlay::Underlay;
+use controller_core::object::cluster::LEASE;
 use proto::v1;
 
 use crate::Context;

@@ -8,7 +8,8 @@ use controller_ca::Ca;
 use controller_ca::backup::{self, Saved};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::cluster_volume::ClusterVolume;
-use controller_core::{Command, apply, protection};
+use controller_core::volume::protection;
+use controller_core::{Command, apply};
 use controller_volumes::protection::{IMAGES_REPOSITORY, STATE_REPOSITORY, seal, secret};
 use serde::Deserialize;
 

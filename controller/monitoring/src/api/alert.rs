@@ -7,7 +7,7 @@ use controller_api::finding;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_consensus::store::ProposeError;
-use controller_core::health::CHECKS;
+use controller_core::finding::CHECKS;
 use controller_core::object::alert::{AlertChange, Receiver, ReceiverKind, Severity, Silence};
 use controller_core::{ADMIN, Command, Refusal, SpecError};
 use proto::v1::alerts_server::Alerts;

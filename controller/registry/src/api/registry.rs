@@ -8,8 +8,8 @@ use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::hash_secret;
-use controller_core::registry::{Change, Edit, GENERATION, Settings, Token};
-use controller_core::{ADMIN, Command, ServiceSpec, State, Timestamp, UserRole, routes};
+use controller_core::object::registry::{Change, Edit, Settings, Token};
+use controller_core::{ADMIN, Command, ServiceSpec, State, Timestamp, UserRole, generation, routes};
 use proto::v1::cluster_registry_server::ClusterRegistry;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
@@ -161,8 +161,10 @@ impl ClusterRegistry for Context {
 
 /// Refuses a feature that a ready agent would ignore. While controllers are behind, their refusal comes first.
 pub(super) fn check_agents(state: &State, feature: &str) -> Result<(), ApiError> {
-    let old = state.nodes().find(|node| node.is_ready() && node.description.agent_generation < GENERATION);
-    old.filter(|_| state.generation() >= GENERATION).map_or(Ok(()), |node| {
+    let old = state
+        .nodes()
+        .find(|node| node.is_ready() && node.description.agent_generation < generation::REGISTRY);
+    old.filter(|_| state.generation() >= generation::REGISTRY).map_or(Ok(()), |node| {
         Err(ApiError::Precondition(format!(
             "the agent of node {} is too old for {feature}; upgrade it first",
             node.name

@@ -12,7 +12,7 @@ use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::node_client::Destination;
-use controller_core::trust::Change;
+use controller_core::object::trust::Change;
 use controller_core::{Command, Refusal, Service, ServiceSpec};
 use futures::StreamExt as _;
 use proto::v1::change_trust_policy_request::Change as Asked;

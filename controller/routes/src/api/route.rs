@@ -9,11 +9,12 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::Ca;
 use controller_consensus::store::ProposeError;
-use controller_core::certificates::{self, Host, ORDERS_GENERATION, account};
 use controller_core::object::routing::{
     ChallengeKind, ExternalAccount, Issuer, RouteSettings, RoutingChange,
 };
-use controller_core::{Command, Refusal, SpecError, State, routes};
+use controller_core::routes::certificates::{self, Host, ORDERS_GENERATION, account};
+use controller_core::routes::{self};
+use controller_core::{Command, Refusal, SpecError, State};
 use proto::v1::route_status::Certificate;
 use proto::v1::routes_server::Routes;
 use proto::{Reply, v1};

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use controller_ca::{Ca, CaError};
 use controller_core::Sealed;
-use controller_core::certificates::account::Registration;
 use controller_core::object::routing::{AcmeAccount, ExternalAccount};
+use controller_core::routes::certificates::account::Registration;
 use instant_acme::{Account, ExternalAccountKey, NewAccount};
 use serde_json::Value;
 

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use controller_base::clock::clock;
-use controller_core::certificates::account::usable;
-use controller_core::certificates::attempt::{Attempt, Fault};
 use controller_core::object::acme::Order as StoredOrder;
 use controller_core::object::routing::{AcmeAccount, Challenge, ChallengeKind, Issuer, RoutingChange};
+use controller_core::routes::certificates::account::usable;
+use controller_core::routes::certificates::attempt::{Attempt, Fault};
 use instant_acme::{
     Account, AuthorizationStatus, ChallengeHandle, ChallengeStatus, ChallengeType, Identifier, NewOrder,
     Order, OrderStatus,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use controller_ca::CaError;
 use controller_consensus::store::ProposeError;
-use controller_core::certificates::attempt::Fault;
-use controller_core::certificates::limits::Wait;
+use controller_core::routes::certificates::attempt::Fault;
+use controller_core::routes::certificates::limits::Wait;
 use controller_core::{Sealed, Timestamp};
 
 use super::http::{BAD_NONCE, RequestError};

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use controller_base::cause::root_cause;
 use controller_base::clock::clock;
 use controller_core::Timestamp;
-use controller_core::certificates::attempt::Fault;
+use controller_core::routes::certificates::attempt::Fault;
 use http::{Method, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use instant_acme::{BodyWrapper, BytesResponse, HttpClient, Problem};

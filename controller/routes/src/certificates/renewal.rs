@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller_base::clock::clock;
-use controller_core::certificates::attempt::{Fault, advised};
-use controller_core::certificates::limits::directory_wait;
-use controller_core::certificates::{self, ORDERS_GENERATION};
 use controller_core::object::routing::{Issued, RouteSettings};
+use controller_core::routes::certificates::attempt::{Fault, advised};
+use controller_core::routes::certificates::limits::directory_wait;
+use controller_core::routes::certificates::{self, ORDERS_GENERATION};
 use controller_core::{State, Timestamp};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};

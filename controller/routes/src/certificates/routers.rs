@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use controller_consensus::store::Store;
 use controller_core::NodeId;
-use controller_core::certificates::routers::Delivery;
 use controller_core::object::routing::Challenge;
+use controller_core::routes::certificates::routers::Delivery;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep};

@@ -6,8 +6,8 @@ use std::time::Duration;
 use controller_base::clock::clock;
 use controller_ca::{Ca, file_value};
 use controller_consensus::store::Store;
-use controller_core::certificates::Host;
 use controller_core::object::routing::{Failure, Issued, Issuer, KeyPair, Routing, RoutingChange};
+use controller_core::routes::certificates::Host;
 use controller_core::{Command, FileKind, Sealed, State, Timestamp};
 use tokio::sync::Mutex;
 

@@ -2,6 +2,7 @@
 
 use controller_ca::Ca;
 use controller_core::object::routing::{Challenge, KeyPair};
+use controller_core::routes::certificates;
 use controller_core::{NodeId, State};
 use proto::v1;
 use sha2::{Digest as _, Sha256};
@@ -34,7 +35,7 @@ impl Told {
 
 fn routing(ca: &Ca, state: &State, node: &NodeId) -> v1::Routing {
     let mut message = served::routes(ca, state, node);
-    for (host, kept) in controller_core::certificates::in_use(state) {
+    for (host, kept) in certificates::in_use(state) {
         message.challenge_ids.extend(kept.challenge.as_ref().map(challenge_id));
         message
             .certificates

@@ -3,6 +3,7 @@
 
 use container_spec::route::{Options, Route};
 use controller_ca::{Ca, file_value};
+use controller_core::object::routing;
 use controller_core::routes::{self, Share};
 use controller_core::{FileKind, NodeId, Service, State, steering};
 use prost::Message as _;
@@ -77,7 +78,7 @@ fn backend(state: &State, share: &Share<'_>) -> v1::RouteBackend {
 
 /// A service that is gone has no addresses, so nobody is let in.
 fn auth_backend(state: &State, route: &Route) -> Option<v1::RouteBackend> {
-    let (name, port) = routes::auth_service(route)?;
+    let (name, port) = routing::auth_service(route)?;
     let targets = state.service_by_name(name).map(|service| routes::targets(state, service, port));
     Some(v1::RouteBackend {
         service: name.to_owned(),

@@ -1,6 +1,6 @@
 //! Creates the job of a one-off command; `controller_core::one_off` decides what it is and where it runs.
 //!
-//! It is requested as a service without an image, whose container label [`one_off::LABEL`] names the origin. Controllers
+//! It is requested as a service without an image, whose container label [`controller_core::spec::container::LABEL`] names the origin. Controllers
 //! that do not know one-off commands refuse that request.
 
 use std::collections::BTreeMap;
@@ -14,6 +14,7 @@ use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
 use controller_ca::node_client::Destination;
 use controller_core::one_off::{self, Overrides, Place};
+use controller_core::spec::container;
 use controller_core::{Command, ImageSource, Login, Service, ServiceId, ServiceSpec, State};
 use controller_registry::login;
 use controller_volumes::api::data;
@@ -28,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The name or ID of the origin, if this is a request for a one-off command.
 pub(super) fn requested_origin(spec: &v1::ServiceSpec) -> Option<&str> {
-    spec.container.as_ref()?.labels.get(one_off::LABEL).map(String::as_str)
+    spec.container.as_ref()?.labels.get(container::LABEL).map(String::as_str)
 }
 
 /// Creates the job and returns its ID.
@@ -66,7 +67,7 @@ pub(super) async fn create(
 /// Refuses any change of a one-off job but that of its labels: it would stop the command, which never runs again.
 pub(super) fn check_update(before: &ServiceSpec, wanted: &ServiceSpec) -> Result<(), ApiError> {
     let is_same = || ServiceSpec { labels: before.labels.clone(), ..wanted.clone() } == *before;
-    if !one_off::is_one_off(&before.container) || is_same() {
+    if !container::is_one_off(&before.container) || is_same() {
         return Ok(());
     }
     Err(ApiError::Precondition(format!(
@@ -90,14 +91,14 @@ fn check_user(state: &State, caller: &Caller, origin: &Service, id: &ServiceId) 
 }
 
 fn overrides(origin: &Service, request: &v1::ServiceSpec) -> Result<Overrides, ApiError> {
-    if one_off::is_one_off(&origin.spec.container) {
+    if container::is_one_off(&origin.spec.container) {
         let name = &origin.spec.name;
         return Err(ApiError::Precondition(format!("service {name} is a one-off command itself")));
     }
     let mut container = convert::container_from_wire(request.container.clone().unwrap_or_default())?;
     container.choose_role_rules(None);
     if !container.image.is_empty() {
-        let label = one_off::LABEL;
+        let label = container::LABEL;
         return Err(ApiError::Precondition(format!(
             "the container label {label} is reserved for `ctl service run`; remove it"
         )));

@@ -7,7 +7,8 @@ mod restore;
 
 use controller_api::error::ApiError;
 use controller_base::caller::Caller;
-use controller_core::{State, protection};
+use controller_core::State;
+use controller_core::volume::protection;
 use proto::v1::backups_server::Backups;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
@@ -123,7 +124,7 @@ fn of_stack(state: &State, stack: &str) -> Result<Vec<String>, ApiError> {
         return Err(ApiError::unknown(state, "stack", stack));
     }
     let is_mounted = |name: &str| {
-        is_removed || controller_core::cluster_volume::services_mounting(state, name).next().is_some()
+        is_removed || controller_core::volume::cluster::services_mounting(state, name).next().is_some()
     };
     let names: Vec<String> = all
         .filter(|volume| protection::backup_of(state, volume).is_some() && is_mounted(&volume.name))

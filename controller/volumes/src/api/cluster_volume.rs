@@ -13,10 +13,11 @@ use controller_api::error::ApiError;
 use controller_api::find::node as find_node;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
-use controller_core::cluster_volume::group::{Group, Groups};
-use controller_core::cluster_volume::{failover, moves};
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::{ClusterVolume, MoveLimits};
+use controller_core::volume::cluster::group::{Group, Groups};
+use controller_core::volume::cluster::{self, failover, moves};
+use controller_core::volume::protection;
 use controller_core::{Command, NodeId, State, try_apply};
 use proto::v1::cluster_volumes_server::ClusterVolumes;
 use proto::{Reply, v1};
@@ -170,7 +171,7 @@ impl Context {
         caller: &Caller,
         change: VolumeChange,
     ) -> Result<(), ApiError> {
-        if controller_core::protection::is_learning(&self.store.state()) {
+        if protection::is_learning(&self.store.state()) {
             return Err(replace::still_learning());
         }
         let command = Command::ChangeVolume { change: Box::new(change), at: clock() };
@@ -215,7 +216,7 @@ pub fn drain_forecast(state: &State, node: &str) -> Result<Vec<v1::StackVolume>,
             nodes: vec![node.name.clone()],
             services: match state.volumes().find(|record| record.name == *name && record.allows(&node.id)) {
                 Some(record) => controller_core::volume::services_with(state, record),
-                None => controller_core::cluster_volume::services_with(state, name),
+                None => cluster::services_with(state, name),
             },
             drain_target: target.as_ref().map(|target| target.name.clone()).unwrap_or_default(),
             drain_obstacle: target.as_ref().err().cloned().unwrap_or_default(),

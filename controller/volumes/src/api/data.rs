@@ -9,8 +9,8 @@ use container_spec::mount::{Kind, Mount};
 use controller_api::error::ApiError;
 use controller_ca::node_client::Destination;
 use controller_core::volume::survey::{self, Answers, Found, Survey};
-use controller_core::volume::{self};
-use controller_core::{Node, Order, ServiceSpec, State, cluster_volume, colocation, generation, steering};
+use controller_core::volume::{self, colocation};
+use controller_core::{Node, Order, ServiceSpec, State, generation};
 use proto::v1;
 use proto::v1::volumes_client::VolumesClient;
 use tokio::task::JoinSet;
@@ -31,8 +31,8 @@ fn outdated_node(state: &State) -> Option<&Node> {
 /// Refuses a service that an agent of the cluster would run otherwise than it is meant.
 pub fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     let is_older =
-        |node: &&Arc<Node>| node.is_ready() && node.description.agent_generation < cluster_volume::GENERATION;
-    let has_drivers = spec.has_volume_drivers() && state.generation() >= cluster_volume::GENERATION;
+        |node: &&Arc<Node>| node.is_ready() && node.description.agent_generation < generation::CLUSTER_VOLUME;
+    let has_drivers = spec.has_volume_drivers() && state.generation() >= generation::CLUSTER_VOLUME;
     if let Some(node) = state.nodes().find(is_older).filter(|_| has_drivers) {
         let name = &node.name;
         return Err(ApiError::Precondition(format!(
@@ -41,11 +41,11 @@ pub fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     }
     let needs_load = spec.autoscale.is_some() || spec.canary.is_some_and(|canary| canary.analysis.is_some());
     let reports_no_load =
-        |node: &&Arc<Node>| node.is_ready() && node.description.agent_generation < steering::GENERATION;
+        |node: &&Arc<Node>| node.is_ready() && node.description.agent_generation < generation::STEERING;
     if let Some(node) = state
         .nodes()
         .find(reports_no_load)
-        .filter(|_| needs_load && state.generation() >= steering::GENERATION)
+        .filter(|_| needs_load && state.generation() >= generation::STEERING)
     {
         let name = &node.name;
         return Err(ApiError::Precondition(format!(

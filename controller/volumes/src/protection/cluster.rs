@@ -7,11 +7,13 @@ use controller_api::error::ApiError;
 use controller_base::calendar;
 use controller_base::clock::clock;
 use controller_ca::backup::{self, Saved};
-use controller_core::cluster_volume::{self, owner};
 use controller_core::command::protection::ProtectionChange;
+use controller_core::image::distribution;
+use controller_core::image::registry::copies::ready_holders;
 use controller_core::object::protection::{BackupPolicy, ClusterBackup};
-use controller_core::registry::copies::ready_holders;
-use controller_core::{Command, NodeId, State, Timestamp, apply, images, protection};
+use controller_core::volume::cluster::{self, owner};
+use controller_core::volume::protection;
+use controller_core::{Command, NodeId, State, Timestamp, apply};
 use proto::v1;
 
 use super::{IMAGES_REPOSITORY, STATE_REPOSITORY, node, refused, together};
@@ -70,8 +72,8 @@ pub(crate) fn sets(state: &State) -> Vec<Vec<String>> {
         .known_volumes()
         .filter(|volume| protection::backup_of(state, volume).is_some() && !volume.is_new())
     {
-        let is_abandoned = cluster_volume::is_gone(state, volume)
-            && cluster_volume::services_with(state, &volume.name).is_empty();
+        let is_abandoned =
+            cluster::is_gone(state, volume) && cluster::services_with(state, &volume.name).is_empty();
         if !is_abandoned && (volume.options.backup.is_none() || volume.last_backup.is_none()) {
             let stack = owner::stack_of(volume);
             sets.entry((stack, if stack.is_empty() { &volume.name } else { "" }))
@@ -162,7 +164,7 @@ async fn archive(
 /// One archive for each node that is needed, with its ID. One image must not keep the others from their backup.
 async fn save_images(context: &Context, state: &State, errors: &mut Vec<String>) -> Vec<(NodeId, String)> {
     let mut requests: BTreeMap<NodeId, v1::BackUpImagesRequest> = BTreeMap::new();
-    for image in images::cluster_images(state).references {
+    for image in distribution::cluster_images(state).references {
         match node::with_image(context, state, &image).await {
             Ok(Some(node)) => requests.entry(node).or_default().distributed.push(image),
             // Without a user it is of an earlier revision, and nothing would bring it back.

@@ -2,8 +2,8 @@
 
 use controller_api::error::ApiError;
 use controller_ca::node_client::Destination;
-use controller_core::protection::GENERATION;
-use controller_core::{Node, NodeId, State};
+use controller_core::image::distribution;
+use controller_core::{Node, NodeId, State, generation};
 use proto::v1;
 use proto::v1::images_client::ImagesClient;
 use proto::v1::node_backups_client::NodeBackupsClient;
@@ -18,7 +18,7 @@ const MAX_MESSAGE: usize = 64 << 20;
 pub(crate) fn check(node: &Node) -> Result<(), ApiError> {
     match node.is_ready() {
         false => Err(refused(format!("node {} is down", node.name))),
-        true if node.description.agent_generation < GENERATION => {
+        true if node.description.agent_generation < generation::PROTECTION => {
             Err(refused(format!("the agent of node {} is too old for this; upgrade it first", node.name)))
         }
         true => Ok(()),
@@ -38,7 +38,7 @@ pub(crate) fn failed(node: &Node) -> impl Fn(Status) -> ApiError {
 
 /// For work that any node can do. It stays the same one, whose cache is warm.
 pub(crate) fn any(state: &State) -> Result<&Node, ApiError> {
-    let nodes = controller_core::images::holders_first(state);
+    let nodes = distribution::holders_first(state);
     let first = nodes.iter().find(|node| check(node).is_ok()).or(nodes.first());
     first.copied().map(AsRef::as_ref).ok_or_else(|| refused("no node is up"))
 }
@@ -50,7 +50,7 @@ pub(crate) async fn with_image(
     image: &str,
 ) -> Result<Option<NodeId>, ApiError> {
     let mut outcome = Ok(None);
-    for node in controller_core::images::holders_first(state) {
+    for node in distribution::holders_first(state) {
         let mut client = ImagesClient::new(context.nodes.channel(&Destination::of(node))?);
         match client.list_image_blobs(v1::ListImageBlobsRequest { image: image.to_owned() }).await {
             Ok(_) => return Ok(Some(node.id)),

@@ -5,8 +5,8 @@ use std::time::Duration;
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::command::protection::ProtectionChange;
-use controller_core::protection;
-use controller_core::registry::copies::ready_holders;
+use controller_core::image::registry::copies::ready_holders;
+use controller_core::volume::protection;
 use proto::v1;
 use tokio::time::{Instant, sleep};
 

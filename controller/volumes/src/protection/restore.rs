@@ -6,7 +6,8 @@ use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::protection::DiskVolume;
-use controller_core::{Command, Node, State, protection};
+use controller_core::volume::protection;
+use controller_core::{Command, Node, State};
 use proto::v1;
 
 use super::{choose, node, refused};

@@ -1,8 +1,9 @@
 //! The nodes on which services can run together with their data.
 
 use super::{Surveyor, Users};
-use crate::colocation::plan::MAX_TASKS;
-use crate::volume::{Source, group, is_covered, sources, title};
+use crate::object::volume::title;
+use crate::volume::colocation::plan::MAX_TASKS;
+use crate::volume::{Source, group, is_covered, sources};
 use crate::{Node, Resources, ServiceSpec};
 
 impl<'a> Surveyor<'a> {

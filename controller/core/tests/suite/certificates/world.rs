@@ -1,19 +1,15 @@
-//! A cluster whose leader does what `controller_core::certificates` decides, against authorities in memory. Each request
+//! A cluster whose leader does what `controller_core::routes::certificates` decides, against authorities in memory. Each request
 //! can fail before or after it takes effect, and the leader can die with it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use controller_core::{
-    Command, Sealed, Timestamp,
-    certificates::{
-        self, Chore, Host,
-        account::{self, Registration},
-        attempt::{Attempt, Fault, advised},
-        limits::Wait,
-    },
-    object::routing::{Issued, Issuer, KeyPair, RouteSettings, Routing, RoutingChange},
-    try_apply,
-};
+use controller_core::object::routing::{Issued, Issuer, KeyPair, RouteSettings, Routing, RoutingChange};
+use controller_core::routes::certificates::account::{self, Registration};
+use controller_core::routes::certificates::attempt::{Attempt, Fault, advised};
+use controller_core::routes::certificates::limits::Wait;
+use controller_core::routes::certificates::{self, Chore, Host};
+use controller_core::{Command, Sealed, Timestamp, try_apply};
 
 use super::authority::{Authority, DAY, Status};
 use crate::cluster::{Cluster, spec};

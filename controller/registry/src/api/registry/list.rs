@@ -6,8 +6,10 @@ use std::time::Duration;
 use controller_api::error::ApiError;
 use controller_api::find;
 use controller_ca::node_client::Destination;
-use controller_core::registry::{Repository, copies};
-use controller_core::{Availability, Node, State, Timestamp, images};
+use controller_core::image::distribution;
+use controller_core::image::registry::copies;
+use controller_core::object::registry::Repository;
+use controller_core::{Availability, Node, State, Timestamp};
 use proto::v1;
 
 use crate::Context;
@@ -66,10 +68,10 @@ pub(super) async fn last_copies(
 ) -> Result<v1::ListLastCopiesResponse, ApiError> {
     let state = context.store.state();
     let node = find::node(&state, name)?;
-    let mut others = images::holders_first(&state);
+    let mut others = distribution::holders_first(&state);
     others.retain(|other| other.id != node.id);
     // The State does not say who has distributed images.
-    let mut last = images::cluster_images(&state).references;
+    let mut last = distribution::cluster_images(&state).references;
     if !last.is_empty() {
         last = &last & &image_names(context, node).await;
     }

@@ -8,9 +8,10 @@ use container_spec::task::MAX_ARCHIVE_BYTES;
 use controller_api::{access, convert};
 use controller_ca::file_value;
 use controller_core::spec::registry;
+use controller_core::volume::{self, protection};
 use controller_core::{
     Command, Dependency, File, FileId, FileKind, NetworkSpec, STACK_LABEL, Service, StackContent,
-    StackNetwork, StackService, State, TaskFile, is_of_stack, protection, routes, volume,
+    StackNetwork, StackService, State, TaskFile, is_of_stack, routes,
 };
 use controller_registry::resolve::{self, Lookup};
 use controller_volumes::api::data;

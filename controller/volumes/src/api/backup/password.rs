@@ -7,7 +7,8 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::file_value;
 use controller_core::object::protection::BackupPolicy;
-use controller_core::{Command, FileKind, Node, State, protection};
+use controller_core::volume::protection;
+use controller_core::{Command, FileKind, Node, State};
 use proto::v1;
 use tonic::Status;
 

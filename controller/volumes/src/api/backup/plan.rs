@@ -11,8 +11,8 @@ use controller_base::clock::clock;
 use controller_ca::file_value;
 use controller_core::volume::group::all_sources;
 use controller_core::volume::survey::Survey;
-use controller_core::volume::{self, Source};
-use controller_core::{FileKind, StackContent, State, cluster_volume, protection};
+use controller_core::volume::{self, Source, cluster, protection};
+use controller_core::{FileKind, StackContent, State};
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
 use tonic::Code;
@@ -34,8 +34,7 @@ pub(super) async fn freezes(context: &Context, state: &State, names: &[String]) 
 
 async fn freeze(context: &Context, state: &State, name: &str) -> Option<String> {
     let volume = state.known_volume(name).filter(|volume| volume.options.size.is_none())?;
-    let services =
-        Some(cluster_volume::services_with(state, name)).filter(|services| !services.is_empty())?;
+    let services = Some(cluster::services_with(state, name)).filter(|services| !services.is_empty())?;
     let request = v1::PlanVolumeMoveRequest { name: name.to_owned() };
     let plan = check::ask(context, state.node(&volume.holder?)?, async |mut node| {
         node.plan_volume_move(request).await

@@ -3,9 +3,10 @@
 use controller_api::error::ApiError;
 use controller_api::find;
 use controller_base::caller::Caller;
-use controller_core::cluster_volume::group::Groups;
-use controller_core::cluster_volume::{self, remedy};
-use controller_core::{Node, State, protection, try_apply};
+use controller_core::volume::cluster::group::Groups;
+use controller_core::volume::cluster::{self, remedy};
+use controller_core::volume::protection;
+use controller_core::{Node, State, try_apply};
 use proto::v1;
 
 use crate::Context;
@@ -80,7 +81,7 @@ fn place<'a>(
 }
 
 fn warning(state: &State, name: &str) -> Option<String> {
-    let volume = state.known_volume(name).filter(|volume| !cluster_volume::is_gone(state, volume))?;
+    let volume = state.known_volume(name).filter(|volume| !cluster::is_gone(state, volume))?;
     let holder = state.node(&volume.holder?).filter(|node| !node.is_ready())?;
     Some(format!(
         "node {} is down, and may still run the tasks of volume {name}; what it has is set aside if it returns",

@@ -6,12 +6,12 @@ use std::time::Duration;
 use container_spec::mount::cluster::Options;
 use controller_api::error::ApiError;
 use controller_ca::node_client::Destination;
-use controller_core::cluster_volume::{GENERATION, owner};
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::Pending;
+use controller_core::volume::cluster::owner;
 use controller_core::volume::group::all_sources;
-use controller_core::volume::{self, Source};
-use controller_core::{Node, ServiceSpec, State, Volume};
+use controller_core::volume::{self, Source, protection};
+use controller_core::{Node, ServiceSpec, State, Volume, generation};
 use proto::v1;
 use proto::v1::volume_data_client::VolumeDataClient;
 use tonic::{Response, Status};
@@ -29,7 +29,7 @@ pub(crate) async fn ask<T>(
     call: impl AsyncFnOnce(VolumeDataClient) -> Result<Response<T>, Status>,
 ) -> Result<T, ApiError> {
     let failed = |why: &str| ApiError::Precondition(format!("node {}: {why}", node.name));
-    if node.description.agent_generation < GENERATION {
+    if node.description.agent_generation < generation::CLUSTER_VOLUME {
         return Err(failed("its agent is too old for cluster volumes; upgrade it first"));
     }
     if !node.is_ready() {
@@ -63,7 +63,7 @@ pub(super) fn secret(state: &State, options: &Options) -> Result<(), ApiError> {
 }
 
 pub(super) fn has_secret(state: &State, name: &str) -> Result<(), ApiError> {
-    controller_core::protection::secret(state, name).map(drop).ok_or_else(|| {
+    protection::secret(state, name).map(drop).ok_or_else(|| {
         ApiError::Precondition(format!(
             "there is no secret {name:.200} for the backups; create one with a line RESTIC_PASSWORD=..., and the store's keys"
         ))
@@ -141,7 +141,7 @@ fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), String> {
             "volume {} has on-loss: restore, but its tasks also need {}, which would be lost with the node; give that the \
              same options or x-per-node: true, or add :ro if it is a file or folder that they only read",
             one.name,
-            volume::title(&other.name)
+            controller_core::object::volume::title(&other.name)
         )),
         None => Ok(()),
     }

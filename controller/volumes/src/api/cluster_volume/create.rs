@@ -6,10 +6,11 @@ use container_spec::mount::cluster::{Options, check_repository};
 use container_spec::mount::is_volume_name;
 use controller_api::error::ApiError;
 use controller_api::find::node as find_node;
-use controller_core::cluster_volume::GENERATION;
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::{ClusterVolume, Origin, Pending};
-use controller_core::{Node, Refusal, SpecError, State};
+use controller_core::placement::ability;
+use controller_core::volume::protection;
+use controller_core::{Node, Refusal, SpecError, State, generation};
 use proto::v1;
 
 use super::{check, find};
@@ -84,7 +85,7 @@ fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError>
     }
     if repository.is_empty() {
         let known = find(state, &volume)?;
-        let backup = controller_core::protection::backup_of(state, known);
+        let backup = protection::backup_of(state, known);
         let backup =
             backup.ok_or_else(|| ApiError::Precondition(format!("volume {volume} has no backups")))?;
         repository = backup.repository(&volume);
@@ -104,8 +105,8 @@ fn emptiest<'a>(state: &'a State, options: &Options) -> Result<&'a Node, ApiErro
     let held = |node: &Node| state.cluster_volumes().filter(|volume| volume.holder == Some(node.id)).count();
     let nodes = state.nodes().filter(|node| node.takes_tasks()).map(AsRef::as_ref);
     let rank = |node: &&Node| {
-        let is_unfit = node.description.agent_generation < GENERATION
-            || controller_core::schedule::Ability::lacking(node, options).is_some();
+        let is_unfit = node.description.agent_generation < generation::CLUSTER_VOLUME
+            || ability::Ability::lacking(node, options).is_some();
         (is_unfit, held(node), state.usage(&node.id).tasks)
     };
     nodes.min_by_key(rank).ok_or_else(|| ApiError::Precondition("no node is ready and active".to_owned()))

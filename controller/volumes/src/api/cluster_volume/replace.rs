@@ -4,11 +4,12 @@ use container_spec::mount::is_volume_name;
 use controller_api::error::ApiError;
 use controller_api::find;
 use controller_ca::node_client::Destination;
-use controller_core::cluster_volume::group::Groups;
-use controller_core::cluster_volume::{self, remedy};
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::protection::DiskVolume;
-use controller_core::{Node, Refusal, State, protection};
+use controller_core::volume::cluster::group::Groups;
+use controller_core::volume::cluster::{self, remedy};
+use controller_core::volume::protection;
+use controller_core::{Node, Refusal, State};
 use proto::v1;
 use proto::v1::volumes_client::VolumesClient;
 
@@ -27,9 +28,7 @@ pub(super) async fn replace(
             "{name:.200?} is not the name of a volume: 1 to 200 letters, digits, '_', '.' and '-'"
         )));
     }
-    if !request.replace
-        && state.known_volume(&name).is_some_and(|known| !cluster_volume::is_gone(&state, known))
-    {
+    if !request.replace && state.known_volume(&name).is_some_and(|known| !cluster::is_gone(&state, known)) {
         return Err(Refusal::Exists { object: format!("volume {name}") }.into());
     }
     let node = find::node(&state, &request.node)?;

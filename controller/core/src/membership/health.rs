@@ -1,0 +1,111 @@
+//! Findings about nodes and controllers.
+
+use std::collections::BTreeSet;
+
+use crate::finding::{Report, critical_if, warning};
+use crate::object::alert::{Finding, Severity};
+use crate::object::{Availability, DISK_FULL, Node, NodeStatus};
+use crate::text;
+
+const DISK_WARNING_PERCENT: u8 = 85;
+const DISK_CRITICAL_PERCENT: u8 = 95;
+
+pub(crate) fn check(report: &mut Report<'_>) {
+    let state = report.state;
+    if report.observed.is_leaderless {
+        let leased = state.cluster_volumes().filter(|volume| volume.options.failover.is_some());
+        let stopped: BTreeSet<String> =
+            leased.flat_map(|volume| crate::volume::cluster::services_with(state, &volume.name)).collect();
+        let tasks = match stopped.is_empty() {
+            true => "tasks keep running".to_owned(),
+            false => format!(
+                "the end of a volume's lease stops {}; other tasks keep running",
+                text::list(stopped.iter().map(String::as_str))
+            ),
+        };
+        report.add(Finding {
+            severity: Severity::Critical,
+            summary: format!("the controllers have no leader: {tasks}, but nothing is changed or healed"),
+            command: "ctl controller ls --stale".to_owned(),
+            ..warning("no-leader", "cluster", "")
+        });
+    }
+    check_outage(report);
+    for node in state.nodes() {
+        match node.status {
+            NodeStatus::Down => add_down(report, node),
+            NodeStatus::Ready => check_disk(report, node),
+            NodeStatus::Unknown => {}
+        }
+    }
+    for controller in
+        report.observed.unreachable_controllers.iter().filter_map(|number| state.controller(*number))
+    {
+        report.add(Finding {
+            summary: format!(
+                "controller {} at {} does not answer the leader",
+                controller.name, controller.address
+            ),
+            command: "ctl controller ls".to_owned(),
+            is_symptom: state.nodes().any(|node| node.status == NodeStatus::Down && node.hosts(controller)),
+            ..warning("controller-down", "controller", &controller.name)
+        });
+    }
+}
+
+fn check_outage(report: &mut Report<'_>) {
+    let state = report.state;
+    let awaited = || state.nodes().filter(|node| node.is_in_outage);
+    let Some(since) = awaited().map(|node| node.status_since).min() else { return };
+    let names = text::list(awaited().map(|node| node.name.as_str()).collect::<BTreeSet<_>>());
+    report.add(Finding {
+        severity: Severity::Critical,
+        summary: format!(
+            "many nodes fell silent together: check the network and the controllers' load. Tasks may still run, and are \
+             rescheduled only slowly, after a minute: those of {names}"
+        ),
+        command: "ctl node ls".to_owned(),
+        since: Some(since),
+        ..warning("many-nodes-down", "cluster", "")
+    });
+}
+
+fn add_down(report: &mut Report<'_>, node: &Node) {
+    let name = &node.name;
+    let stranded = report.stranded.get(&node.id);
+    let mut summary = format!("node {name} is down: {}", node.status_message);
+    if let Some(services) = stranded {
+        summary += &format!("; replicas of {} wait for it", text::list(services.iter().copied()));
+    }
+    let has_data = report.state.cluster_volumes().any(|volume| {
+        volume.holder == Some(node.id) || volume.copies.get(&node.id).is_some_and(|copy| copy.is_wanted)
+    });
+    let severity = match node.availability {
+        Availability::Drain if stranded.is_none() && (node.is_manager || has_data) => Severity::Warning,
+        Availability::Drain if stranded.is_none() => Severity::Info,
+        _ => Severity::Critical,
+    };
+    report.add(Finding {
+        severity,
+        summary,
+        command: format!("ctl node ps {name}"),
+        since: Some(node.status_since),
+        ..warning("node-down", "node", name)
+    });
+}
+
+fn check_disk(report: &mut Report<'_>, node: &Node) {
+    let name = &node.name;
+    let percent = node.description.disk_percent;
+    let summary = match percent {
+        ..DISK_WARNING_PERCENT => return,
+        DISK_FULL => format!("the disk of node {name} is full: it gets no more tasks"),
+        _ => format!("the disk of node {name} is {percent} % full"),
+    };
+    report.add(Finding {
+        severity: critical_if(percent >= DISK_CRITICAL_PERCENT),
+        summary,
+        command: format!("ctl system df --node {name}"),
+        ..warning("disk", "node", name)
+    });
+}

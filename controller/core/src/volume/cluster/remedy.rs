@@ -1,0 +1,189 @@
+//! What to do about a volume whose data is gone: of all that is left of it, what loses least.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::group::{Group, Groups};
+use super::{failover, is_gone, moves};
+use crate::ids::NodeId;
+use crate::object::Node;
+use crate::object::cluster_volume::ClusterVolume;
+use crate::object::protection::DiskVolume;
+use crate::state::State;
+use crate::text;
+use crate::volume::{self, protection};
+
+/// A way to go on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Remedy {
+    /// What is left.
+    pub reason: String,
+    /// What to type.
+    pub command: String,
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.reason, self.command)
+    }
+}
+
+fn advise(reason: impl Into<String>, command: impl Into<String>) -> Remedy {
+    Remedy { reason: reason.into(), command: command.into() }
+}
+
+/// For a volume that [`is_gone`], or that had no ID.
+#[must_use]
+pub fn remedy(state: &State, name: &str) -> Remedy {
+    let start_empty = || {
+        advise(
+            "no copy or backup of it is known; to go on with an empty one",
+            format!("ctl volume rm {name}"),
+        )
+    };
+    let Some(volume) = state.known_volume(name) else { return start_empty() };
+    if protection::awaits_restore(state, name) {
+        return advise("it is being restored from its backup", "ctl status");
+    }
+    let awaited: Vec<&str> = protection::awaited(state).map(|node| node.name.as_str()).collect();
+    if !awaited.is_empty() {
+        return advise(
+            format!("it may have moved to {}; start or remove those nodes", text::list(awaited)),
+            "ctl node ls",
+        );
+    }
+    if let Some(node) = super::successor(state, volume) {
+        return advise(format!("node {} has it, and takes over", node.name), "ctl status");
+    }
+    let is_renamed = |other: &&Arc<ClusterVolume>| {
+        other.id == volume.id
+            && other.trash_before_epoch > volume.epoch
+            && super::services_with(state, &other.name).is_empty()
+    };
+    if let Some(other) = state.known_volumes().filter(|other| other.name != name).find(is_renamed) {
+        return advise(
+            format!("it was renamed to {}", other.name),
+            format!("ctl volume rename {} {name}", other.name),
+        );
+    }
+    from_trash(state, volume, |entry| entry.is_live && entry.epoch >= volume.epoch)
+        .or_else(|| from_copy(state, volume))
+        .or_else(|| from_other_disk(state, volume).filter(|_| volume.pending.is_some()))
+        .or_else(|| from_trash(state, volume, |entry| entry.epoch >= volume.epoch))
+        .or_else(|| from_backup(state, volume))
+        .or_else(|| from_other_disk(state, volume))
+        .or_else(|| from_set_aside(state, volume))
+        .or_else(|| from_trash(state, volume, |_| true))
+        .unwrap_or_else(start_empty)
+}
+
+fn from_trash(state: &State, volume: &ClusterVolume, suits: impl Fn(&DiskVolume) -> bool) -> Option<Remedy> {
+    let entries =
+        protection::in_trash(state, &volume.name).filter(|(.., entry)| entry.id >= volume.id && suits(entry));
+    let (node, key, entry) = entries.max_by_key(|(_, key, entry)| (entry.id, entry.epoch, *key))?;
+    let what = if entry.is_live && entry.epoch >= volume.epoch { "it" } else { "an earlier state of it" };
+    Some(advise(
+        format!("{what} is in the trash of node {}", node.name),
+        format!("ctl volume undelete {key}"),
+    ))
+}
+
+/// The nodes that keep a copy.
+fn copy_nodes<'a>(state: &'a State, volume: &'a ClusterVolume) -> impl Iterator<Item = &'a Arc<Node>> {
+    volume
+        .copies
+        .iter()
+        .filter(|(_, copy)| !copy.snapshot.is_empty())
+        .filter_map(|(node, _)| state.node(node))
+}
+
+fn from_copy(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+    let name = &volume.name;
+    let node = copy_nodes(state, volume).next()?;
+    let group = moves::group_of(state, &Groups::of(state), name).ok()?;
+    match failover::best(state, &group, None, state.time()) {
+        Ok(best)
+            if volume
+                .last_backup
+                .as_ref()
+                .is_some_and(|last| last.at > best.as_of.plus(volume.options.every)) =>
+        {
+            from_backup(state, volume)
+        }
+        Ok(best) => {
+            Some(advise(format!("node {} has a copy", best.to.name), format!("ctl volume failover {name}")))
+        }
+        Err(why) => Some(advise(
+            format!("node {} has a copy, but {why}", node.name),
+            format!("ctl volume failover --dry-run {name}"),
+        )),
+    }
+}
+
+/// The source of a move has its data until the target has been seen to use its own.
+fn from_other_disk(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+    let sources = volume.copies.iter().filter(|(_, copy)| copy.handed_over != 0 && !copy.is_wanted);
+    let disks = sources.map(|(id, copy)| (id, &copy.handed_over)).chain(&volume.other_data);
+    let (_, node) = disks.filter_map(|(id, epoch)| Some((epoch, &state.node(id)?.name))).max()?;
+    Some(advise(
+        format!("node {node} has another state of it"),
+        format!("ctl volume adopt --node {node} {}", volume.name),
+    ))
+}
+
+fn from_set_aside(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+    let prefix = format!("{}.kept-{}-", volume.name, volume.id / 1000);
+    let nodes = state.protection.trash.iter().filter_map(|(id, trash)| Some((&state.node(id)?.name, trash)));
+    let all = nodes.flat_map(|(node, trash)| trash.set_aside.iter().map(move |kept| (node, kept)));
+    let (_, node, kept) = all
+        .filter_map(|(node, kept)| Some((kept.strip_prefix(&prefix)?.parse::<u64>().ok()?, node, kept)))
+        .max()?;
+    Some(advise(
+        format!("node {node} has kept an earlier state of it"),
+        format!("ctl volume rename --replace --node {node} {kept} {}", volume.name),
+    ))
+}
+
+fn from_backup(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+    protection::backup_of(state, volume).and(volume.last_backup.as_ref())?;
+    Some(advise("it has a backup", format!("ctl volume restore {}", volume.name)))
+}
+
+/// The other data of the tasks that mount a volume.
+fn siblings(state: &State, group: &Group<'_>, name: &str) -> Vec<Arc<crate::Volume>> {
+    let all = group
+        .users
+        .iter()
+        .flat_map(|user| volume::pinning(state, user.service, &user.service.template, user.slot));
+    all.filter(|other| other.name != name).collect()
+}
+
+/// The nodes on which new data of a volume would be of use to its tasks, the best first.
+#[must_use]
+pub fn homes<'a>(state: &'a State, groups: &Groups<'_>, name: &str) -> Vec<&'a Arc<Node>> {
+    let unused = |_| Group { node: NodeId::NOWHERE, names: vec![name.to_owned()], users: Vec::new() };
+    let mut group = moves::group_of(state, groups, name).unwrap_or_else(unused);
+    let siblings = siblings(state, &group, name);
+    let is_up = |id: &NodeId| state.node(id).is_some_and(|node| node.is_ready());
+    // What is lost too will follow; what is not decides.
+    group.names = siblings
+        .iter()
+        .filter(|other| !other.nodes.keys().any(is_up))
+        .map(|other| other.name.clone())
+        .chain([name.to_owned()])
+        .collect();
+    let lost = || group.names.iter().filter_map(|name| state.known_volume(name));
+    let mut nodes: Vec<_> = state
+        .nodes()
+        .filter(|node| {
+            node.is_ready() && (node.id == group.node || group.refusal(state, node, false).is_none())
+        })
+        .collect();
+    nodes.sort_by_cached_key(|node| {
+        let has_copy = lost().any(|volume| copy_nodes(state, volume).any(|other| other.id == node.id));
+        let has_its_name = lost().any(|volume| is_gone(state, volume) && volume.holder_name == node.name);
+        let held = state.known_volumes().filter(|volume| volume.holder == Some(node.id)).count();
+        (node.id != group.node, !node.takes_tasks(), !has_copy, !has_its_name, held)
+    });
+    nodes
+}

@@ -1,0 +1,190 @@
+//! Which data has backups, what is in the trash, and what a recovery does next.
+
+pub(crate) mod health;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use container_spec::mount::cluster::Backup;
+
+use super::cluster::group::Groups;
+use super::cluster::{owner, remedy};
+use crate::object::cluster_volume::ClusterVolume;
+use crate::object::protection::{DiskVolume, Recovery};
+use crate::object::{File, Node, STACK_LABEL, StackState};
+use crate::spec::FileKind;
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume;
+
+/// How long after the last host has joined a recovery waits for the one with a volume's former name.
+const HOST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The nodes that have not told restored controllers what they have.
+pub fn awaited(state: &State) -> impl Iterator<Item = &Arc<Node>> {
+    state.protection.recovery.iter().flat_map(|recovery| &recovery.awaited).filter_map(|id| state.node(id))
+}
+
+/// Whether one of those has not been given up. Until then nothing is decided about data.
+#[must_use]
+pub fn is_learning(state: &State) -> bool {
+    awaited(state).any(|node| node.is_ready() || node.is_in_outage)
+}
+
+/// Whether tasks would miss their images. After a failure those that can start do.
+pub(crate) fn awaits_images(state: &State) -> bool {
+    state
+        .protection
+        .recovery
+        .as_ref()
+        .is_some_and(|recovery| !recovery.images.is_empty() && recovery.error.is_empty())
+}
+
+/// Whether images or volumes have yet to come back on new hosts.
+#[must_use]
+pub fn is_recovering(state: &State) -> bool {
+    state
+        .protection
+        .recovery
+        .as_ref()
+        .is_some_and(|recovery| !recovery.images.is_empty() || !recovery.volumes.is_empty())
+}
+
+/// Whether a recovery has yet to bring a volume back.
+#[must_use]
+pub fn awaits_restore(state: &State, name: &str) -> bool {
+    state.protection.recovery.as_ref().is_some_and(|recovery| recovery.volumes.contains_key(name))
+}
+
+/// The node on which a recovery restores a volume now.
+#[must_use]
+pub fn recovery_node<'a>(state: &'a State, name: &str, now: Timestamp) -> Option<&'a Arc<Node>> {
+    let former = &state.known_volume(name).filter(|_| awaits_restore(state, name))?.holder_name;
+    let is_expected = state.node_by_name(former).is_none_or(|node| !node.is_ready());
+    let may_join = state.nodes().any(|node| now.since(node.joined_at) < HOST_TIMEOUT);
+    if is_expected && may_join {
+        return None;
+    }
+    remedy::homes(state, &Groups::of(state), name).first().copied()
+}
+
+/// A volume's own policy, or else the cluster's.
+#[must_use]
+pub fn backup_of<'a>(state: &'a State, volume: &'a ClusterVolume) -> Option<&'a Backup> {
+    let policy =
+        state.protection.policy.as_ref().filter(|_| !volume.ownership.opts_out && !volume.is_elsewhere);
+    volume.options.backup.as_ref().or(policy.map(|policy| &policy.backup))
+}
+
+/// The secret of a backup, and its version: the one that its stack was last given, unless it was updated by hand since.
+#[must_use]
+pub fn secret<'a>(state: &'a State, name: &str) -> Option<(&'a Arc<File>, u64)> {
+    let file = state.file_by_name(FileKind::Secret, name).or(state.protection.secrets.get(name))?;
+    let deployed = || {
+        let stack = state.stack(file.labels.get(STACK_LABEL)?)?;
+        let last = stack.revisions.last().filter(|last| last.started_at >= file.updated_at)?;
+        let revision = if last.state == StackState::Deploying { last } else { stack.current()? };
+        revision.content.files.iter().find(|has| has.file == file.id).map(|has| has.version)
+    };
+    Some((file, deployed().unwrap_or(file.newest())))
+}
+
+/// The volumes that a stack mounts or has left behind, except another stack's.
+pub fn of_stack<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Arc<ClusterVolume>> {
+    state.known_volumes().filter(move |volume| match owner::stack_of(volume) {
+        "" => state.volume(stack, &volume.name).is_some(),
+        owner => owner == stack,
+    })
+}
+
+/// The titles of the volumes and written paths of stacks that have no backups, and have not opted out.
+#[must_use]
+pub fn unprotected(state: &State, stack: Option<&str>) -> BTreeSet<String> {
+    let is_unprotected = |record: &&Arc<crate::Volume>| match state
+        .known_volume(&record.name)
+        .filter(|volume| volume.is_meant_by(record))
+    {
+        Some(volume) => {
+            backup_of(state, volume).is_none()
+                && !volume.ownership.opts_out
+                && !volume::users::of_record(state, record).is_empty()
+        }
+        None => {
+            let mut sources = state
+                .services_of_stack(&record.stack)
+                .flat_map(|service| volume::group::all_sources(&service.spec));
+            !record.is_new && sources.any(|source| source.name == record.name && source.mount.writes_data())
+        }
+    };
+    let records = state.volumes().filter(|record| stack.is_none_or(|stack| record.stack == stack));
+    records.filter(is_unprotected).map(|record| record.title()).collect()
+}
+
+/// What no backup of the cluster has either: the nodes' own volumes of other services, and images that were put on nodes by hand.
+#[must_use]
+pub fn beyond_stacks(state: &State) -> BTreeSet<String> {
+    let mut titles = BTreeSet::new();
+    for service in state.services() {
+        let spec = &service.spec;
+        if service.template.digest.is_none() && crate::spec::registry(&spec.container.image) == "localhost" {
+            titles.insert(format!("image {}", spec.container.image));
+        }
+        if state.stack_of(&spec.container).is_none() || spec.mode.is_global() {
+            let written =
+                volume::group::all_sources(spec).filter(|source| source.pins() && source.mount.writes_data());
+            let own = written.filter(|source| {
+                state.cluster_volume(&source.name).is_none_or(|known| backup_of(state, known).is_none())
+            });
+            titles.extend(own.map(|source| {
+                format!("{} of service {}", crate::object::volume::title(&source.name), spec.name)
+            }));
+        }
+    }
+    titles
+}
+
+/// What the trash has of a name, each with its node and key.
+pub fn in_trash<'a>(
+    state: &'a State,
+    name: &'a str,
+) -> impl Iterator<Item = (&'a Node, &'a str, &'a DiskVolume)> {
+    let nodes = state.protection.trash.iter().filter_map(|(id, trash)| Some((state.node(id)?, trash)));
+    let all = nodes.flat_map(|(node, trash)| {
+        trash.entries.iter().map(move |(key, entry)| (node.as_ref(), key.as_str(), entry))
+    });
+    all.filter(move |(.., entry)| entry.name == name)
+}
+
+/// The labels of the node that a new host of this name replaces.
+pub(crate) fn take_former_labels(state: &mut State, name: &str) -> BTreeMap<String, String> {
+    let mut labels = None;
+    update_recovery(state, |recovery| labels = recovery.former_nodes.remove(name));
+    labels.unwrap_or_default()
+}
+
+/// A volume has its data again, or was given up.
+pub(crate) fn needs_no_restore(state: &mut State, name: &str) {
+    update_recovery(state, |recovery| drop(recovery.volumes.remove(name)));
+}
+
+/// A volume outlives its stack, and so does the secret that opens its backups.
+pub(crate) fn keep_secret(state: &mut State, removed: Arc<File>) {
+    if removed.kind != FileKind::Secret || !state.records_disks() {
+        return;
+    }
+    let mut secrets = state.protection.secrets.clone();
+    secrets.insert(removed.name.clone(), removed);
+    secrets.retain(|name, _| {
+        let of_removed = state.protection.removed.values().map(|volume| &volume.options);
+        let options = state.known_volumes().map(|volume| &volume.options).chain(of_removed);
+        options.flat_map(|options| &options.backup).any(|backup| backup.secret == *name)
+    });
+    state.protection_mut().secrets = secrets;
+}
+
+pub(crate) fn update_recovery(state: &mut State, change: impl FnOnce(&mut Recovery)) {
+    if state.protection.recovery.is_some() {
+        state.protection_mut().recovery.as_mut().map(change);
+    }
+}
