@@ -14,7 +14,8 @@
 //! chain through    { iifname "rsvx*" ct state new ip saddr != @overlays4 ct mark set ether saddr map @nodes
 //!                    iifname != "rsvx*" ct mark & 0xff000000 == 0x52000000 meta mark set ct mark }
 //! chain gone       { ip daddr @asleep4 ip saddr . ip daddr @pairs4 add @wanted4 { ip daddr } drop
-//!                    ip daddr @overlays4 fib daddr oif missing fib daddr type != local reject with tcp reset }
+//!                    ip daddr @overlays4 fib daddr oif missing fib daddr type != local reject with tcp reset
+//!                    iifname "rv*" ct state new ct status dnat fib daddr . iif oif exists meta mark set 0x53000000 }
 //! chain tasks-in   { iifname "rsvx*" ip saddr 169.254.0.0/16 meta l4proto tcp accept
 //!                    iifname "rv*" tcp dport @control reject with tcp reset
 //!                    iifname "rsvx*" tcp dport @control reject with tcp reset
@@ -24,7 +25,7 @@
 //!                    oifname { "rsvx*", "rswg*" } tcp flags syn tcp option maxseg size set rt mtu
 //!                    iifname "rv*" udp dport @data-port drop
 //!                    iifname @bridges oifname != @bridges udp dport @data-port drop
-//!                    iifname "rv*" ct status dnat fib daddr . iif oif exists meta mark set 0x53000000
+//!                    iifname "rv*" meta mark & 0xff000000 == 0x53000000 accept
 //!                    iifname "rv*" ip daddr @hosts4 tcp dport @control reject with tcp reset
 //!                    iifname @bridges ip daddr @hosts4 tcp dport @control reject with tcp reset
 //!                    ip saddr . ip daddr @pairs4 accept
@@ -166,8 +167,10 @@ fn forward(add: &mut impl FnMut(&'static str, Expressions)) {
     add("tasks", rule().interface(In, Equal, TASK).protocol(17).port_in(Set::DataPort).drop());
     let from_bridge = rule().interface_in(In, Equal, Set::Bridges).interface_in(Out, NotEqual, Set::Bridges);
     add("tasks", from_bridge.protocol(17).port_in(Set::DataPort).drop());
-    let itself = rule().interface(In, Equal, TASK).was_translated().leads_back(Destination, true);
-    add("tasks", itself.mark(ITSELF).accept());
+    // Linux 5.10 refuses this route lookup in a forward chain.
+let translated = rule().interface(In, Equal, TASK).tracked(Tracked::New).was_translated();
+add("gone", translated.leads_back(Destination, true).mark(ITSELF));
+add("tasks", rule().interface(In, Equal, TASK).marked(ITSELF, MARK_MASK).accept());
     for family in Family::BOTH {
         let closed = of(family, Set::Closed4, Set::Closed6);
         let pairs = of(family, Set::Pairs4, Set::Pairs6);
