@@ -14,7 +14,7 @@ use agent_engine::ImageGc;
 use agent_engine::image::{RegistrySettings, SettingsError};
 use agent_engine::network::overlay::DATA_PORT;
 use agent_identity::JoinToken;
-use agent_membership::parts::DEFAULT_LISTEN;
+use agent_membership::options::DEFAULT_LISTEN;
 use agent_monitoring::prometheus;
 use agent_routes::{floating, router};
 use clap::Parser;

@@ -80,7 +80,7 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
         listener.map_err(|error| Failure::Metrics(address, error))
     };
     let metrics = config.prometheus.metrics.map(listen).transpose()?;
-    host_network::mirror_loopback().await;
+    agent_engine::network::loopback::mirror_loopback().await;
     // Before a keeper runs, which nobody would expect of an agent that could not start.
     docker::make_way(&config)?;
     let shutdown = Shutdown::new(config.stop_containers_on_exit);

@@ -6,7 +6,6 @@
 
 mod absent;
 mod help;
-pub(crate) mod output_flag;
 pub mod shortcuts;
 mod stale;
 #[cfg(test)]
@@ -21,8 +20,9 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
 
 use self::shortcuts::Shortcut;
-use crate::cmd;
+use crate::cmd::{self, completion};
 use crate::global::{Global, OnHost, Short, node_option};
+use crate::output::flag;
 
 /// A parsed command line.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ impl CommandFactory for Cli {
 
 impl FromArgMatches for Cli {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let format = output_flag::format(matches);
+        let format = flag::format(matches);
         let mut matches = matches.clone();
         let mut global = Global::from_arg_matches_mut(&mut matches)?;
         global.output = format.unwrap_or(global.output);
@@ -263,7 +263,7 @@ pub enum Command {
     /// Import a Docker Swarm as stack files (import swarm), or an image (import FILE)
     Import(Short<cmd::import::Args>),
     /// Print a shell completion script
-    Completion(cmd::completion::Args),
+    Completion(completion::Args),
     /// A command of `ctl container` or `ctl image` without that word.
     #[command(flatten)]
     Shortcut(Shortcut),

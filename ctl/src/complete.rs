@@ -10,13 +10,10 @@ use std::process::ExitCode;
 use clap::{Arg, Command, CommandFactory};
 use clap_complete::CompleteEnv;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
-use clap_complete::env::Shells;
 
 use self::names::{Kind, Which};
 use crate::cli::Cli;
-
-/// Set by the scripts of [`script`]: the shell that asks.
-const VARIABLE: &str = "ROADSTEAD_COMPLETE";
+use crate::cmd::completion::VARIABLE;
 
 /// Networks and modes that every host has.
 const NETWORKS: [&str; 3] = ["bridge", "none", "host"];
@@ -31,19 +28,6 @@ pub(crate) fn answer(line: &[OsString]) -> Option<ExitCode> {
         // The shell shows nothing of it either.
         Err(_) => Some(ExitCode::FAILURE),
     }
-}
-
-/// The script that makes a shell ask.
-///
-/// # Errors
-/// When there is none for this shell.
-pub(crate) fn script(shell: &str) -> std::io::Result<Vec<u8>> {
-    let mut script = Vec::new();
-    match Shells::builtins().completer(shell) {
-        Some(shell) => shell.write_registration(VARIABLE, "ctl", "ctl", "ctl", &mut script)?,
-        None => return Err(std::io::ErrorKind::NotFound.into()),
-    }
-    Ok(script)
 }
 
 /// The grammar with completers for names, and with the shortcuts that help does not list (`ctl kill`).
@@ -107,6 +91,7 @@ fn networks(typed: &std::ffi::OsStr) -> Vec<CompletionCandidate> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cmd::completion::script;
 
     fn completed(line: &str) -> Vec<String> {
         let words: Vec<OsString> = line.split(' ').map(Into::into).collect();

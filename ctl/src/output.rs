@@ -3,6 +3,7 @@
 
 pub mod build;
 pub mod events;
+pub(crate) mod flag;
 pub mod progress;
 pub mod shape;
 pub mod transfer;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use itest::host::Host;
 use itest::image::Image;
-use itest::{dev, programs, wait};
+use itest::{processes, programs, wait};
 
 /// A path below the directory that `tests/install bench` fills.
 fn installed(part: &str) -> String {
@@ -87,7 +87,7 @@ impl<'h> Docker<'h> {
                 .is_some_and(|program| program.ends_with("dockerd") || program.ends_with("containerd"))
                 && line.iter().any(|word| word.contains(&own))
         };
-        dev::processes().filter(|(_, line)| is_own(line)).map(|(pid, _)| pid).collect()
+        processes::processes().filter(|(_, line)| is_own(line)).map(|(pid, _)| pid).collect()
     }
 
     /// Runs `docker`, which must succeed.
@@ -114,7 +114,7 @@ impl<'h> Docker<'h> {
 
 impl Drop for Docker<'_> {
     fn drop(&mut self) {
-        dev::kill(self.child.id(), "TERM");
+        processes::kill(self.child.id(), "TERM");
         let _ = self.child.wait();
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         let below = mounts

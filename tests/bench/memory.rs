@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use itest::dev;
+use itest::processes;
 
 /// What is there at a moment.
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,7 +32,7 @@ impl Sum {
     /// Of the processes whose command line `is_engine` knows.
     pub(crate) fn of(is_engine: impl Fn(&[String]) -> bool) -> Self {
         let mut sum = Self { kernel_kib: kernel(), ..Self::default() };
-        for (pid, _) in dev::processes().filter(|(_, line)| is_engine(line)) {
+        for (pid, _) in processes::processes().filter(|(_, line)| is_engine(line)) {
             let rollup = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
             let fields = fields(&rollup);
             let field = |name: &str| fields.get(name).copied().unwrap_or(0);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use itest::calls::Attached;
-use itest::dev;
+use itest::processes;
 use tonic::transport::Channel;
 
 /// How long each row is measured.
@@ -144,7 +144,7 @@ fn field(text: &str, name: &str) -> u64 {
 impl Drop for Side {
     fn drop(&mut self) {
         for child in &mut self.children {
-            dev::kill(child.id(), "KILL");
+            processes::kill(child.id(), "KILL");
             let _ = child.wait();
         }
     }

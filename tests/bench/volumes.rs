@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use itest::dev::{self, Dev};
+use itest::dev::Dev;
 use itest::host::{Host, Lan};
 use itest::node::Node;
-use itest::{databases, programs, wait};
+use itest::{databases, processes, programs, wait};
 
 use crate::measure::{self, Row};
 
@@ -81,8 +81,11 @@ impl Site<'_> {
             "until pg_isready -qh 127.0.0.1; do sleep 0.2; done; echo 'local all all trust\nhost all all all trust' \
              >$PGDATA/pg_hba.conf; pgbench -U postgres -qis {scale} postgres; psql -U postgres -c checkpoint -c 'select pg_reload_conf()'"
         );
-        let mut command =
-            dev::ctl(self.host, self.dev.root(), &["exec", &format!("{name}.1"), "sh", "-ec", &script]);
+        let mut command = itest::ctl::ctl(
+            self.host,
+            self.dev.root(),
+            &["exec", &format!("{name}.1"), "sh", "-ec", &script],
+        );
         programs::succeed(&mut command);
     }
 
@@ -244,9 +247,13 @@ fn peak_memory(root: &Path, work: impl FnOnce()) -> [u64; 2] {
         let watch = scope.spawn(|| {
             let mut peak = [0, 0];
             while !is_done.load(Ordering::Relaxed) {
-                let agents =
-                    dev::processes_of(root).into_iter().filter(runs(&["agent"])).filter_map(private).sum();
-                let tools = dev::processes().filter(runs(&["rsync", "btrfs"])).filter_map(private).sum();
+                let agents = processes::processes_of(root)
+                    .into_iter()
+                    .filter(runs(&["agent"]))
+                    .filter_map(private)
+                    .sum();
+                let tools =
+                    processes::processes().filter(runs(&["rsync", "btrfs"])).filter_map(private).sum();
                 peak = [peak[0].max(agents), peak[1].max(tools)];
                 std::thread::sleep(Duration::from_millis(50));
             }

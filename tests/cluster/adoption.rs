@@ -8,7 +8,7 @@ use itest::ctl::Ctl;
 use itest::dev::{self, Dev, create_web};
 use itest::host::{Host, Lan};
 use itest::screen::Screen;
-use itest::wait;
+use itest::{processes, wait};
 use serde_json::Value;
 
 use crate::{SOON, answers_from, scratch};
@@ -49,7 +49,7 @@ fn containers_outlive_a_killed_agent_and_are_adopted() {
     let before = pids(&cluster);
 
     cluster.nodes[0].kill_agent();
-    dev::kill(counter, "USR1");
+    processes::kill(counter, "USR1");
     wait::closely("the counter ends while no agent runs", SOON, || {
         cluster.curl("localhost:8080/healthz").expect("the service answers without its agent");
         if dev::has_exited(counter) { Ok(()) } else { Err("it runs".to_owned()) }
@@ -114,7 +114,7 @@ fn a_dev_cluster_starts_what_was_killed_again() {
     // `ctl dev` restarts only a program that has run for five seconds.
     std::thread::sleep(Duration::from_secs(5));
     for (program, argument) in [("agent", "--join"), ("controller", "--listen")] {
-        dev::kill(dev.pid_of(program, argument), "KILL");
+        processes::kill(dev.pid_of(program, argument), "KILL");
         let said = dev.wait_for_note(&format!("the {program} ended")).expect("ctl dev notices");
         assert!(said.contains("starting it again"), "{said}");
         answers_from(&dev, "localhost:8080", 1);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::TcpListener;
 
-use itest::dev::{self, Dev, create_web};
+use itest::dev::{Dev, create_web};
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::{inventory, wait};
@@ -146,7 +146,7 @@ fn a_controller_that_is_down_is_named_with_its_address() {
     let dir = scratch();
     let mut dev = Dev::start(&host, dir.path(), &[]);
     dev.stop();
-    let output = itest::programs::output(&mut dev::ctl(&host, dir.path(), &["service", "ls"]));
+    let output = itest::programs::output(&mut itest::ctl::ctl(&host, dir.path(), &["service", "ls"]));
     let (exit, said) = failure(&output);
     assert_eq!(exit, 5, "{said}");
     assert!(

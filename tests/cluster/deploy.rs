@@ -16,7 +16,7 @@ mod task_rules;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use itest::dev::{self, Dev};
+use itest::dev::Dev;
 use itest::host::Host;
 use itest::programs;
 
@@ -50,7 +50,7 @@ impl<'a> Project<'a> {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = dev::ctl(self.host, &self.contexts, &line.split(' ').collect::<Vec<_>>());
+        let mut command = itest::ctl::ctl(self.host, &self.contexts, &line.split(' ').collect::<Vec<_>>());
         command.current_dir(&self.folder);
         command
     }

@@ -3,9 +3,9 @@
 
 use std::process::Stdio;
 
-use itest::dev::{self, Dev};
+use itest::dev::Dev;
 use itest::host::Host;
-use itest::{inventory, wait};
+use itest::{inventory, processes, wait};
 
 use crate::{SOON, answers_from, failure, scratch};
 
@@ -61,7 +61,7 @@ fn a_ctrl_c_that_is_delivered_twice_still_stops_the_containers() {
     let dir = scratch();
     let mut dev = Dev::start(&host, dir.path(), &["--demo"]);
     answers_from(&dev, "localhost:8080", 3);
-    dev::kill(dev.pid_of("ctl", "dev"), "INT");
+    processes::kill(dev.pid_of("ctl", "dev"), "INT");
     dev.stop();
 }
 
@@ -71,9 +71,9 @@ fn nothing_outlives_a_killed_ctl_dev() {
     let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &["--demo"]);
     answers_from(&dev, "localhost:8080", 1);
-    dev::kill(dev.pid_of("ctl", "dev"), "KILL");
+    processes::kill(dev.pid_of("ctl", "dev"), "KILL");
     wait::until("agent, keeper, controller and containers end", SOON + SOON, || {
-        let alive = dev::processes_of(dir.path());
+        let alive = processes::processes_of(dir.path());
         if alive.is_empty() { Ok(()) } else { Err(format!("{alive:?}")) }
     });
 }
@@ -91,7 +91,7 @@ fn what_stands_in_the_way_is_said() {
     let data = dir.path().join("data").display().to_string();
 
     let line = ["dev", "--data-dir", &data];
-    let (exit, said) = failure(&itest::programs::output(&mut dev::ctl(&host, dir.path(), &line)));
+    let (exit, said) = failure(&itest::programs::output(&mut itest::ctl::ctl(&host, dir.path(), &line)));
     assert!(said.contains("7443") && said.contains("--controller") && exit == 9, "{exit}: {said}");
     let _ = listener.kill();
     let _ = listener.wait();
@@ -105,7 +105,7 @@ fn what_stands_in_the_way_is_said() {
     std::fs::write(dir.path().join("mine/file"), "x").expect("written");
     let mine = dir.path().join("mine").display().to_string();
     let line = ["dev", "--reset", "--data-dir", &mine];
-    let (exit, said) = failure(&itest::programs::output(&mut dev::ctl(&host, dir.path(), &line)));
+    let (exit, said) = failure(&itest::programs::output(&mut itest::ctl::ctl(&host, dir.path(), &line)));
     assert!(said.contains("not made by") && exit == 9, "{exit}: {said}");
     assert!(dir.path().join("mine/file").exists());
 }

@@ -9,10 +9,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use itest::cluster::{Cluster, PowerCuts};
-use itest::ctl::Ctl;
-use itest::ctl::text;
+use itest::ctl::{Ctl, text};
 use itest::host::Lan;
-use itest::{dev, programs, suite, wait};
+use itest::{processes, programs, suite, wait};
 use serde_json::Value;
 
 use self::client::Client;
@@ -242,7 +241,7 @@ impl App<'_> {
     fn crash(&self, service: &str) {
         let task = self.task(service);
         let pid = task["pid"].as_u64().and_then(|pid| u32::try_from(pid).ok()).filter(|pid| *pid > 0);
-        dev::kill(pid.expect("it runs"), "KILL");
+        processes::kill(pid.expect("it runs"), "KILL");
         self.wait_for_successor(service, &task);
     }
 

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use itest::cluster::Cluster;
-use itest::dev::{self, Dev};
+use itest::dev::Dev;
 use itest::host::Host;
-use itest::{inventory, programs, wait};
+use itest::{inventory, processes, programs, wait};
 
 use crate::{SOON, answers_from, scratch};
 
@@ -40,7 +40,7 @@ fn two_hundred_tasks_start_and_end_with_the_node_alive_and_leave_nothing() {
     let dev = Dev::start(&host, dir.path(), &[]);
     dev.ctl(&["service", "create", "--name", "web", "--replicas", "0", "roadstead/hello"]);
     let before = inventory::of(&host, dev.root());
-    let node = || programs::succeed(&mut dev::ctl(&host, dir.path(), &["node", "ls"]));
+    let node = || programs::succeed(&mut itest::ctl::ctl(&host, dir.path(), &["node", "ls"]));
     let seen = meanwhile(node, || {
         dev.ctl(&["service", "scale", "--timeout", "280", "web=200"]);
         assert_eq!(dev.running("web").len(), 200);
@@ -82,7 +82,7 @@ fn a_killed_keeper_is_replaced_and_so_are_its_tasks() {
     let before = inventory::of(&host, dev.root());
     dev.ctl(&["service", "create", "--name", "web", "--replicas", "3", "-p", "8080:80", "roadstead/hello"]);
     let old = dev.running("web");
-    dev::kill(dev.pid_of("agent", "keeper"), "KILL");
+    processes::kill(dev.pid_of("agent", "keeper"), "KILL");
     wait::until("three other tasks run", SOON, || {
         let now = dev.running("web");
         let other = now.len() == 3 && now.iter().all(|task| old.iter().all(|gone| gone["id"] != task["id"]));

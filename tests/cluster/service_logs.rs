@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use itest::dev::{self, Dev, create_web};
+use itest::dev::{Dev, create_web};
 use itest::host::Host;
-use itest::wait;
+use itest::{processes, wait};
 
 use crate::{SOON, scratch};
 
@@ -69,7 +69,7 @@ fn who_follows_a_service_goes_on_when_its_controller_was_replaced() {
         wait::until("it answers", SOON, || dev.curl(&url).map(drop));
     };
     asked("before");
-    let mut follower = dev::ctl(&host, dir.path(), &["service", "logs", "--follow", "web"]);
+    let mut follower = itest::ctl::ctl(&host, dir.path(), &["service", "logs", "--follow", "web"]);
     let mut follower = follower.stdout(Stdio::piped()).spawn().expect("ctl starts");
     let mut lines = BufReader::new(follower.stdout.take().expect("it is piped")).lines();
     let mut until = |text: &str| -> Vec<String> {
@@ -82,11 +82,11 @@ fn who_follows_a_service_goes_on_when_its_controller_was_replaced() {
     until("/before");
     // `ctl dev` restarts only a program that has run for five seconds.
     std::thread::sleep(Duration::from_secs(5));
-    dev::kill(dev.pid_of("controller", "--listen"), "KILL");
+    processes::kill(dev.pid_of("controller", "--listen"), "KILL");
     asked("after");
     let more = until("/after");
     assert!(!more.iter().any(|line| line.contains("/before")), "{more:?}");
-    dev::kill(follower.id(), "INT");
+    processes::kill(follower.id(), "INT");
     assert!(follower.wait().expect("it ends").success());
     dev.ctl(&["service", "rm", "web"]);
 }

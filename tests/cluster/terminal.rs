@@ -51,7 +51,7 @@ fn input_output_and_exit_codes_pass_through_pipes() {
     let dev = Dev::start(&host, dir.path(), &[]);
     let name = format!("{ADDRESS}/busybox:1");
     let run = ["container", "run", "--rm", "-i", &name, "sh", "-c", "wc -c; echo oops >&2; exit 9"];
-    let mut command = itest::dev::ctl(&host, dev.root(), &run);
+    let mut command = itest::ctl::ctl(&host, dev.root(), &run);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("ctl starts");
     let mut stdin = child.stdin.take().expect("stdin is piped");

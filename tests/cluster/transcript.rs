@@ -1,9 +1,9 @@
 //! The life of a service on one node, command by command as a newcomer types it.
 
-use itest::dev::{self, Dev, create_web};
+use itest::dev::{Dev, create_web};
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
-use itest::{image, inventory, wait};
+use itest::{image, inventory, processes, wait};
 
 use crate::{SOON, answers_from, scratch};
 
@@ -92,7 +92,7 @@ fn nodes(dev: &Dev<'_>) {
 fn heal(dev: &Dev<'_>) {
     let victim = dev.running("web").into_iter().find(|task| task["slot"] == 4).expect("slot 4 runs");
     let pid = victim["pid"].as_u64().expect("a running task has a process");
-    dev::kill(u32::try_from(pid).expect("a pid"), "KILL");
+    processes::kill(u32::try_from(pid).expect("a pid"), "KILL");
     wait::until("a new task takes slot 4", SOON, || {
         let tasks = dev.running("web");
         let taken = tasks.iter().any(|task| task["slot"] == 4 && task["id"] != victim["id"]);
@@ -136,7 +136,7 @@ fn followed_logs_carry_new_lines_of_all_tasks() {
     let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     dev.ctl(&create_web("2"));
-    let mut command = dev::ctl(&host, dir.path(), &["service", "logs", "--follow", "web"]);
+    let mut command = itest::ctl::ctl(&host, dir.path(), &["service", "logs", "--follow", "web"]);
     let mut follower = command.stdout(std::process::Stdio::piped()).spawn().expect("ctl starts");
     let stdout = follower.stdout.take().expect("stdout is piped");
     let (sender, lines) = std::sync::mpsc::channel();
@@ -155,6 +155,6 @@ fn followed_logs_carry_new_lines_of_all_tasks() {
             slots.extend(line.split('.').nth(1).map(str::to_owned));
         }
     }
-    dev::kill(follower.id(), "INT");
+    processes::kill(follower.id(), "INT");
     assert!(follower.wait().expect("ctl ends").success(), "Ctrl-C ends it without an error");
 }

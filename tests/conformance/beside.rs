@@ -13,10 +13,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use itest::host::Host;
-use itest::programs;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::wait;
+use itest::{processes, programs, wait};
 
 use self::allowance::Allowance;
 use self::http::Answer;
@@ -83,7 +82,7 @@ impl Dockerd {
 
 impl Drop for Dockerd {
     fn drop(&mut self) {
-        itest::dev::kill(self.0.id(), "TERM");
+        processes::kill(self.0.id(), "TERM");
         let _ = self.0.wait();
     }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use itest::{dev, image, programs, wait};
+use itest::{image, processes, programs, wait};
 
 /// The program under the name that stands for its runtime's command line.
 fn runtime(dir: &Path) -> PathBuf {
@@ -162,7 +162,7 @@ impl Containerd {
 impl Drop for Containerd {
     fn drop(&mut self) {
         self.call(&["task", "rm", "--force", "one"]);
-        dev::kill(self.child.id(), "TERM");
+        processes::kill(self.child.id(), "TERM");
         let _ = self.child.wait();
     }
 }

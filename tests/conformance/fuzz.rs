@@ -7,10 +7,9 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use itest::dev;
 use itest::host::Host;
 use itest::solo::Solo;
-use itest::suite;
+use itest::{processes, suite};
 
 use crate::beside::http;
 use crate::beside::requests::{self, Step};
@@ -152,5 +151,5 @@ fn damaged_requests_are_answered_and_leave_nothing() {
         !suite::is_stress() || after < before + 64 * 1024,
         "its memory grew from {before} to {after} KiB"
     );
-    assert!(dev::processes().any(|(pid, _)| pid == agent), "it is the same process");
+    assert!(processes::processes().any(|(pid, _)| pid == agent), "it is the same process");
 }

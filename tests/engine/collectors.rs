@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::wait;
+use itest::{processes, wait};
 
 use crate::{SOON, scratch};
 
@@ -72,7 +72,7 @@ fn every_line_arrives_once_whoever_was_away() {
     });
     solo.kill_agent();
     let pid = late["state"]["pid"].to_string().parse().expect("it runs");
-    itest::dev::kill(pid, "USR1");
+    processes::kill(pid, "USR1");
     wait::until("it has written its last line", SOON, || {
         match std::fs::read(format!("/proc/{pid}/cmdline")) {
             Ok(line) if line.starts_with(b"sleep") => Ok(()),

@@ -3,7 +3,7 @@
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{programs, wait};
+use itest::{processes, programs, wait};
 
 use crate::{SOON, scratch};
 
@@ -53,10 +53,10 @@ fn a_shell_is_told_the_names_that_make_sense() {
     assert_eq!(offers("run --network container:web-o"), ["container:web-one"]);
     assert_eq!(offers("container inspect --for"), ["--format"]);
     // An agent that does not answer holds up nobody.
-    itest::dev::kill(solo.agent_pid(), "STOP");
+    processes::kill(solo.agent_pid(), "STOP");
 
     let none = offered(&host, &solo, "exec web-", &socket);
-    itest::dev::kill(solo.agent_pid(), "CONT");
+    processes::kill(solo.agent_pid(), "CONT");
     assert!(none.iter().all(String::is_empty), "{none:?}");
 
     solo.ctl(&["container", "rm", "-f", "web-one", "web-two", "web-made"]);

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::wait;
+use itest::{processes, wait};
 
 use crate::{SOON, scratch};
 
@@ -79,7 +79,7 @@ fn who_follows_hears_of_it_at_once() {
         assert_eq!(words[1..3], ["container", action], "{line}");
         assert!(words[0].ends_with('Z') && words[4].contains("name=db"), "{line}");
     }
-    itest::dev::kill(follower.id(), "INT");
+    processes::kill(follower.id(), "INT");
     assert!(follower.wait().expect("it ends").success());
 }
 

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use itest::dev::kill;
 use itest::host::Host;
+use itest::processes::kill;
 use itest::registry::{BUSYBOX, Registry};
 use itest::solo::Solo;
 use itest::wait;

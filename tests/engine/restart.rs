@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use itest::dev::{kill, processes_of};
 use itest::host::Host;
+use itest::processes::{kill, processes_of};
 use itest::solo::Solo;
 use itest::{programs, wait};
 use serde_json::Value;

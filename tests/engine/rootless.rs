@@ -4,9 +4,8 @@ use std::io::{Read, Write};
 use std::net::UdpSocket;
 use std::process::Output;
 
-use itest::Scratch;
 use itest::host::{Host, Lan};
-use itest::{dev, programs, user, wait};
+use itest::{Scratch, processes, programs, user, wait};
 
 use crate::SOON;
 
@@ -93,7 +92,7 @@ impl Dora {
     fn processes(&self, word: &str) -> Vec<u32> {
         let home = self.home.path().display().to_string();
         let is_meant = |line: String| line.contains(&home) && line.contains(word);
-        dev::processes().filter(|(_, line)| is_meant(line.join(" "))).map(|(pid, _)| pid).collect()
+        processes::processes().filter(|(_, line)| is_meant(line.join(" "))).map(|(pid, _)| pid).collect()
     }
 }
 
@@ -252,7 +251,7 @@ fn containers_reach_other_hosts_but_not_the_loopback(through: &str, path: &str) 
     }
 
     let [uplink] = dora.processes(through)[..] else { panic!("not one process with {through}") };
-    dev::kill(uplink, "KILL");
+    processes::kill(uplink, "KILL");
     dora.until("ctl exec web nc -w 5 192.0.2.2 7000 | grep outside");
 }
 
@@ -299,7 +298,11 @@ fn a_compose_project_outlives_its_agent_and_never_runs_twice() {
 
     for killed in [&[" keeper "][..], &[" holder "], &[" keeper ", " holder "]] {
         dora.stop("KILL");
-        killed.iter().rev().flat_map(|word| dora.processes(word)).for_each(|pid| dev::kill(pid, "KILL"));
+        killed
+            .iter()
+            .rev()
+            .flat_map(|word| dora.processes(word))
+            .for_each(|pid| processes::kill(pid, "KILL"));
         dora.start_agent();
         dora.until("docker-compose -p shop exec -T db grep ahoy /data/order && curl -fs localhost:8080");
         dora.run(&format!("! grep -qs httpd /proc/{before}/cmdline"));

@@ -6,7 +6,7 @@ use std::path::Path;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{dev, programs, wait};
+use itest::{processes, programs, wait};
 use serde_json::Value;
 
 use crate::{SOON, scratch};
@@ -28,7 +28,7 @@ fn shut_down(host: &Host, root: &Path) {
     programs::succeed(&mut command);
     // The agent lets go of its directories a moment before its process is gone.
     wait::until("no process is left", SOON, || {
-        let left = dev::processes_of(root);
+        let left = processes::processes_of(root);
         if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
     });
 }

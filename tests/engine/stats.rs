@@ -6,7 +6,7 @@ use std::process::Stdio;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::wait;
+use itest::{processes, wait};
 use serde_json::Value;
 
 use crate::{SOON, scratch};
@@ -105,7 +105,7 @@ fn rounds_go_on_until_they_are_interrupted() {
         let row: Value = serde_json::from_str(&line).expect("JSON");
         assert!(row["name"] == "web" && row["cpu_percent"].is_f64(), "{row}");
     }
-    itest::dev::kill(follower.id(), "INT");
+    processes::kill(follower.id(), "INT");
     assert!(follower.wait().expect("it ends").success());
     solo.ctl(&["container", "rm", "-f", "web"]);
 }

@@ -3,17 +3,17 @@
 mod bystander;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
-pub use self::bystander::{Bystander, Slowest};
 use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::node::Node;
-use crate::{dev, wait};
+use crate::{processes, wait};
+
+pub use self::bystander::{Bystander, Slowest};
 
 const REPLICAS: usize = 5;
 /// Updating 5,000 tasks on one kernel takes minutes.
@@ -31,7 +31,7 @@ impl<'h> Burst<'h> {
     /// Starts a node on each host, with their data below `root`.
     pub fn start(hosts: &'h [Host], root: &Path) -> Self {
         let cluster = Cluster::builder(hosts, root).network_pool().loses_nodes().start();
-        let programs = cluster.nodes.iter().flat_map(|node| dev::processes_of(&root.join(&node.name)));
+        let programs = cluster.nodes.iter().flat_map(|node| processes::processes_of(&root.join(&node.name)));
         let keepers = programs.filter(|(_, line)| line.iter().any(|word| word == "keeper"));
         let keepers = keepers.map(|(pid, _)| pid).collect();
         bystander::create_service(&cluster.controllers);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::{dev, programs, wait};
+use crate::{processes, programs, wait};
 
 /// How often each call was made.
 #[derive(Debug, Clone, Default)]
@@ -73,7 +73,7 @@ impl Attached {
 
     /// Detaches, and answers what was counted.
     pub fn end(mut self) -> Calls {
-        dev::kill(self.child.id(), "INT");
+        processes::kill(self.child.id(), "INT");
         let _ = self.child.wait();
         read(&self.table)
     }

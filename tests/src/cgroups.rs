@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use crate::{dev, wait};
+use crate::{processes, wait};
 
 /// The cgroups of one agent.
 #[derive(Debug)]
@@ -47,13 +47,13 @@ impl Cgroups {
         let ours = format!("/roadstead/{}/", self.instance);
         let is_ours =
             |pid: u32| fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|all| all.contains(&ours));
-        dev::processes().filter(|(pid, _)| is_ours(*pid)).collect()
+        processes::processes().filter(|(pid, _)| is_ours(*pid)).collect()
     }
 
     /// Kills the processes in them, and returns how many there were. That saves a stopping agent their grace periods.
     pub fn kill(&self) -> usize {
         let processes = self.processes();
-        processes.iter().for_each(|(pid, _)| dev::kill(*pid, "KILL"));
+        processes.iter().for_each(|(pid, _)| processes::kill(*pid, "KILL"));
         if !processes.is_empty() {
             // With cgroups of version 1, a paused process dies only once it is resumed.
             for path in self.paths().iter().filter(|path| path.starts_with("/sys/fs/cgroup/freezer")) {

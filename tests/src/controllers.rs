@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use crate::ctl::Ctl;
 use crate::host::Host;
 use crate::node::Node;
-use crate::wait::SOON;
-use crate::{dev, programs, wait};
+use crate::wait::{self, SOON};
+use crate::{processes, programs};
 
 /// Running controllers, and `ctl` on the first one's host. Dropping it kills them.
 #[derive(Debug)]
@@ -152,7 +152,7 @@ impl<'h> Controllers<'h> {
         let mut child = self.children[place].take().expect("it runs");
         // One that has exited by itself may have been reaped by a tracer.
         if matches!(child.try_wait(), Ok(None)) {
-            dev::kill(child.id(), signal);
+            processes::kill(child.id(), signal);
             child.wait().expect("it was our child");
         }
     }
@@ -269,7 +269,7 @@ impl Drop for Controllers<'_> {
             self.print_events();
         }
         for child in self.children.iter_mut().flatten() {
-            dev::kill(child.id(), "KILL");
+            processes::kill(child.id(), "KILL");
             let _ = child.wait();
         }
     }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
 
 use crate::host::Host;
-use crate::wait::SOON;
-use crate::{dev, programs, wait};
+use crate::programs;
+use crate::wait::{self, SOON};
 
 /// How many of the newest events a failed test prints.
 const MAX_EVENTS: usize = 80;
@@ -51,7 +51,7 @@ impl<'h> Ctl<'h> {
 
     /// The command, not started yet, and without input.
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = dev::ctl(self.host, &self.root, &[]);
+        let mut command = ctl(self.host, &self.root, &[]);
         if let Some(socket) = &self.agent_socket {
             command.arg("--agent-socket").arg(socket);
         }
@@ -188,4 +188,15 @@ impl<'h> Ctl<'h> {
         let lines: Vec<&str> = said.lines().collect();
         eprintln!("==> events <==\n{}", lines[lines.len().saturating_sub(MAX_EVENTS)..].join("\n"));
     }
+}
+
+/// A `ctl` that uses the contexts below `root`, on `host`.
+pub fn ctl(host: &Host, root: &Path, arguments: &[&str]) -> Command {
+    let mut command = host.command(programs::ours("ctl"));
+    command
+        .args(arguments)
+        .env("ROADSTEAD_CONFIG", root.join("config.json"))
+        .env_remove("RUST_LOG")
+        .stdin(Stdio::null());
+    command
 }

@@ -3,14 +3,12 @@
 use std::io::{BufRead, BufReader};
 use std::ops::Deref;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::mpsc;
 
-use nix::sys::signal::Signal;
-use nix::unistd::Pid;
-
-use crate::ctl::Ctl;
+use crate::ctl::{Ctl, ctl};
 use crate::host::Host;
+use crate::processes::{kill, processes_of};
 use crate::{inventory, programs, wait};
 
 /// A running `ctl dev`.
@@ -20,17 +18,6 @@ pub struct Dev<'h> {
     child: Child,
     /// What it wrote to stderr, as lines.
     notes: mpsc::Receiver<String>,
-}
-
-/// A `ctl` that uses the contexts below `root`, on `host`.
-pub fn ctl(host: &Host, root: &Path, arguments: &[&str]) -> Command {
-    let mut command = host.command(programs::ours("ctl"));
-    command
-        .args(arguments)
-        .env("ROADSTEAD_CONFIG", root.join("config.json"))
-        .env_remove("RUST_LOG")
-        .stdin(Stdio::null());
-    command
 }
 
 /// The arguments that create the service `web`: tasks of the embedded image, published on port 8080.
@@ -163,32 +150,8 @@ impl Drop for Dev<'_> {
     }
 }
 
-/// Sends a signal by its name, such as `TERM`. The process may have exited.
-pub fn kill(pid: u32, signal: &str) {
-    let signal: Signal = format!("SIG{signal}").parse().expect("the name of a signal");
-    assert!(pid > 0, "0 would be the test's own process group");
-    let _ = nix::sys::signal::kill(Pid::from_raw(pid.cast_signed()), signal);
-}
-
 /// Whether a process has exited, reaped or not.
 pub fn has_exited(pid: u32) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
     status.map_or(true, |status| status.contains("State:\tZ") && status.contains("Threads:\t1\n"))
-}
-
-/// The programs of the cluster whose data lies below `root`, with their command lines.
-pub fn processes_of(root: &Path) -> Vec<(u32, Vec<String>)> {
-    let data = root.join("data").display().to_string();
-    processes().filter(|(_, line)| line.iter().any(|word| word.contains(&data))).collect()
-}
-
-/// All processes with their command lines.
-pub fn processes() -> impl Iterator<Item = (u32, Vec<String>)> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| {
-        let pid = entry.file_name().to_str()?.parse().ok()?;
-        let line = std::fs::read(entry.path().join("cmdline")).ok()?;
-        let words = line.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned());
-        Some((pid, words.filter(|word| !word.is_empty()).collect()))
-    })
 }

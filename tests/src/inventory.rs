@@ -7,6 +7,7 @@ use std::path::Path;
 
 use crate::cgroups::Cgroups;
 use crate::host::Host;
+use crate::processes::processes_of;
 use crate::programs;
 
 /// Lists what of the cluster below `root` exists on `host` now.
@@ -89,7 +90,7 @@ fn mounts(root: &Path) -> BTreeSet<String> {
         line.first().is_some_and(|word| word.ends_with("/agent"))
             && line.get(1).is_none_or(|word| word != "keeper")
     };
-    let ours = crate::dev::processes_of(root).into_iter().filter(|(_, line)| is_agent(line));
+    let ours = processes_of(root).into_iter().filter(|(_, line)| is_agent(line));
     let tables = ours.map(|(pid, _)| format!("/proc/{pid}/mountinfo"));
     let tables = tables.chain(["/proc/self/mountinfo".to_owned()]);
     let text: String = tables.filter_map(|table| std::fs::read_to_string(table).ok()).collect();

@@ -24,6 +24,7 @@ pub mod inventory;
 pub mod names;
 pub mod node;
 pub mod packages;
+pub mod processes;
 pub mod programs;
 pub mod registry;
 pub mod relay;

@@ -10,8 +10,8 @@ use std::process::{Child, Command, Stdio};
 use crate::cgroups::Cgroups;
 use crate::ctl::Ctl;
 use crate::host::Host;
-use crate::wait::SOON;
-use crate::{dev, programs, wait};
+use crate::wait::{self, SOON};
+use crate::{processes, programs};
 
 /// A node. Dropping it ends its agent and its containers.
 #[derive(Debug)]
@@ -183,8 +183,8 @@ impl<'h> Node<'h> {
     /// Sends a signal to the agent, the keeper and the router; returns how many of them there were.
     fn signal_daemons(&self, signal: &str) -> usize {
         let folder = format!("{}/", self.folder.display());
-        let ours = dev::processes().filter(|(_, line)| line.iter().any(|word| word.contains(&folder)));
-        ours.inspect(|(pid, _)| dev::kill(*pid, signal)).count()
+        let ours = processes::processes().filter(|(_, line)| line.iter().any(|word| word.contains(&folder)));
+        ours.inspect(|(pid, _)| processes::kill(*pid, signal)).count()
     }
 
     fn kill_all(&mut self) {

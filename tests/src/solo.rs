@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use crate::ctl::Ctl;
-use crate::dev::{kill, processes_of};
 use crate::host::Host;
+use crate::processes::{kill, processes_of};
 use crate::{inventory, programs, wait};
 
 const SOCKET: &str = "data/run/agent.sock";

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::{calls, dev, programs, wait};
+use crate::{calls, processes, programs, wait};
 
 /// A strace that kills a program instead of letting it rename one file. Dropped, it lets go.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Trap {
 
 impl Drop for Trap {
     fn drop(&mut self) {
-        dev::kill(self.0.id(), "TERM");
+        processes::kill(self.0.id(), "TERM");
         let _ = self.0.wait();
     }
 }

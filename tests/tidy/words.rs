@@ -162,7 +162,7 @@ const RULES: &[Rule] = &[
         word: "Command::new",
         within: &["controller/src/", "agent/runtime/src/"],
         // What an OCI configuration calls hooks, and the DNS hook of ACME.
-        except: &["agent/runtime/src/oci/hook.rs", "controller/routes/src/certificates/hook.rs"],
+        except: &["agent/runtime/src/hook.rs", "controller/routes/src/certificates/hook.rs"],
         in_tests: true,
         why: "no helper processes",
     },

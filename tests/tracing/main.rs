@@ -6,12 +6,12 @@ mod without;
 
 use std::path::Path;
 
-use collector::{Collector, Span};
-use itest::dev::{self, Dev};
+use itest::dev::Dev;
 use itest::host::Host;
-use itest::scratch;
-use itest::wait::SOON;
-use itest::{programs, wait};
+use itest::wait::{self, SOON};
+use itest::{programs, scratch};
+
+use collector::{Collector, Span};
 
 /// Spans are exported at once, nearly.
 const PROMPT: u32 = 100;
@@ -20,7 +20,7 @@ const LATE: u32 = 600_000;
 
 /// Runs `ctl` with the variables of a collector.
 fn traced(host: &Host, root: &Path, collector: &Collector, arguments: &[&str]) -> std::process::Output {
-    programs::output(dev::ctl(host, root, arguments).envs(collector.variables(PROMPT)))
+    programs::output(itest::ctl::ctl(host, root, arguments).envs(collector.variables(PROMPT)))
 }
 
 /// The line of the keeper's log that tells of a container made in this trace.

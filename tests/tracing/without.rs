@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use itest::dev::{self, Dev};
+use itest::dev::Dev;
 use itest::host::Host;
 use itest::{programs, wait};
 
@@ -28,7 +28,7 @@ fn work_goes_on(host: &Host, endpoint: &str) {
         [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.to_owned()), ("OTEL_BSP_SCHEDULE_DELAY", "50".to_owned())];
     let mut dev = Dev::start_with(host, dir.path(), &[], &variables);
     let run = |line: &[&str]| {
-        let mut ctl = dev::ctl(host, dir.path(), line);
+        let mut ctl = itest::ctl::ctl(host, dir.path(), line);
         // A command that waited for the collector would hang.
         ctl.env("OTEL_EXPORTER_OTLP_TIMEOUT", "3600000").env("OTEL_BSP_EXPORT_TIMEOUT", "3600000");
         let output = programs::output(ctl.envs(variables.clone()));

@@ -6,7 +6,7 @@ use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{dev, image, programs, wait};
+use itest::{image, programs, wait};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
@@ -139,7 +139,7 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
     let then = entries(audit);
     let now = entries(group.try_json(&["audit", "ls"]));
     assert!(then.zip(now).is_some_and(|(then, now)| !then.is_empty() && now.ends_with(&then)));
-    let mut dora = dev::ctl(&hosts[0], dir.path(), &words("node inspect n0"));
+    let mut dora = itest::ctl::ctl(&hosts[0], dir.path(), &words("node inspect n0"));
     assert!(
         programs::succeed(dora.env("ROADSTEAD_CONFIG", dir.path().join("dora/config.json"))).contains("zone")
     );

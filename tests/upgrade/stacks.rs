@@ -2,7 +2,7 @@
 
 use itest::controllers::Controllers;
 use itest::host::Lan;
-use itest::{dev, programs, wait};
+use itest::{programs, wait};
 
 use crate::data::{take_all, words};
 use crate::{SOON, before, generation_before, ids, replace_agent};
@@ -43,7 +43,9 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
     std::fs::create_dir(&project).expect("the test's directory is writable");
     let deploy = |round: &str| {
         std::fs::write(project.join("compose.yaml"), FILE.replace("first", round)).expect("it is writable");
-        programs::succeed(dev::ctl(&hosts[0], dir.path(), &words("deploy --yes")).current_dir(&project));
+        programs::succeed(
+            itest::ctl::ctl(&hosts[0], dir.path(), &words("deploy --yes")).current_dir(&project),
+        );
     };
     deploy("first");
     let each_file = |group: &Controllers<'_>, verb: &str| {
@@ -65,7 +67,7 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
     }
     if generation_before() < 8 {
         let create = words("volume create --driver cluster new");
-        let said = programs::said(&programs::output(&mut dev::ctl(&hosts[0], dir.path(), &create)));
+        let said = programs::said(&programs::output(&mut itest::ctl::ctl(&hosts[0], dir.path(), &create)));
         assert!(said.contains("too old"), "{said}");
     }
     (0..2).for_each(|place| replace_agent(&group, &mut agents, place));
@@ -90,7 +92,7 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
     let moved =
         group.try_json(&["node", "ls"]).expect("it answers").as_array().into_iter().flatten().any(|node| {
             let line = ["volume", "move", "app_store", "--to", node["name"].as_str().unwrap_or_default()];
-            programs::output(&mut dev::ctl(&hosts[0], dir.path(), &line)).status.success()
+            programs::output(&mut itest::ctl::ctl(&hosts[0], dir.path(), &line)).status.success()
         });
     assert!(moved, "a volume of the earlier programs cannot move");
     group.ctl(&words("exec app_store.1 /bin/busybox ls /named/f"));

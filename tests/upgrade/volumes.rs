@@ -3,7 +3,7 @@
 use controller_core::generation;
 use itest::controllers::Controllers;
 use itest::host::Lan;
-use itest::{dev, programs, wait};
+use itest::{programs, wait};
 
 use crate::data::{take_all, words};
 use crate::{SOON, before, generation_before, ids, replace_agent};
@@ -32,8 +32,9 @@ fn copies_backups_and_pushed_images_outlast_an_upgrade() {
     let mut group = Controllers::start(&hosts, dir.path());
     let mut agents: Vec<_> = (0..2).map(|place| group.node(place)).collect();
     group.wait_for_nodes(2);
-    let attempt =
-        |line: &str| programs::outcome(dev::ctl(&hosts[0], dir.path(), &words(line)).current_dir(dir.path()));
+    let attempt = |line: &str| {
+        programs::outcome(itest::ctl::ctl(&hosts[0], dir.path(), &words(line)).current_dir(dir.path()))
+    };
     let ctl = |line: &str| wait::until(line, SOON, || attempt(line)).trim().to_owned();
     let file = FILE.replace("STORE", &dir.path().join("store").to_string_lossy());
     std::fs::write(dir.path().join("compose.yaml"), file).expect("the test's directory is writable");

@@ -3,9 +3,10 @@
 
 use agent_distribution::hello;
 use agent_engine::image::{
-    ImageFilter, ImageSummary, Images, LayerStep, Platform, PullError, PullOptions, PullProgress, Reference,
-    VariantKind, VariantSummary,
+    Credentials, ImageFilter, ImageSummary, Images, LayerStep, Platform, PullError, PullOptions,
+    PullProgress, Reference, VariantKind, VariantSummary,
 };
+use agent_node::convert::credentials;
 use agent_node::error;
 use proto::{Responses, v1};
 use tokio::sync::mpsc;
@@ -14,7 +15,6 @@ use tonic::Status;
 use tracing::Instrument;
 
 use super::filter::Filters;
-use super::push::login;
 use super::{Api, STREAM_QUEUE};
 
 mod archive;
@@ -251,4 +251,17 @@ fn variant(variant: VariantSummary) -> v1::ImageVariant {
         bytes: variant.bytes,
         unpacked_bytes: variant.unpacked_bytes,
     }
+}
+
+/// The credentials that came with a request, which must be for the image's own registry.
+pub(crate) fn login(
+    auth: Option<&v1::RegistryAuth>,
+    image: &Reference,
+) -> Result<Option<Credentials>, Status> {
+    let Some(auth) = auth else { return Ok(None) };
+    if auth.registry != image.domain() {
+        let rule = format!("it is for {:?}, the image is in {}", auth.registry, image.domain());
+        return Err(error::invalid_field("auth.registry", rule));
+    }
+    Ok(Some(credentials(auth)))
 }

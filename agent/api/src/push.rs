@@ -1,8 +1,6 @@
 //! The gRPC service `Registries`: pushing images with their progress, and trying credentials.
 
-use agent_engine::image::{
-    Credentials, Images, PullError, PushOptions, PushProgress, PushStep, Pushed, Reference,
-};
+use agent_engine::image::{Images, PullError, PushOptions, PushProgress, PushStep, Pushed, Reference};
 use agent_node::convert::credentials;
 use agent_node::error;
 use proto::v1::registries_server::Registries;
@@ -14,6 +12,7 @@ use tracing::{Instrument, info};
 
 use super::image::{platform, reference_or_repository};
 use super::{Api, STREAM_QUEUE, traced};
+use crate::image::login;
 
 type Sender = mpsc::Sender<Result<v1::PushImageResponse, Status>>;
 
@@ -44,19 +43,6 @@ impl Registries for Api {
         })
         .await
     }
-}
-
-/// The credentials that came with a request, which must be for the image's own registry.
-pub(crate) fn login(
-    auth: Option<&v1::RegistryAuth>,
-    image: &Reference,
-) -> Result<Option<Credentials>, Status> {
-    let Some(auth) = auth else { return Ok(None) };
-    if auth.registry != image.domain() {
-        let rule = format!("it is for {:?}, the image is in {}", auth.registry, image.domain());
-        return Err(error::invalid_field("auth.registry", rule));
-    }
-    Ok(Some(credentials(auth)))
 }
 
 async fn push(api: &Api, request: v1::PushImageRequest) -> Result<Responses<v1::PushImageResponse>, Status> {

@@ -1,25 +1,27 @@
 //! BuildKit's gRPC services. `control` starts builds and manages the cache; `gateway` is for frontends, of which buildx is
 //! one; `records` has the history.
 
-mod capabilities;
 mod control;
-mod gateway;
 mod records;
+
+use std::sync::Arc;
 
 use buildkit::content::content_server::ContentServer;
 use buildkit::control::control_server::ControlServer;
 use buildkit::{Connection, MAX_MESSAGE, serve};
+use tonic::Status;
 use tonic::service::Routes;
 
-pub(crate) use self::gateway::Gateway;
 use crate::builder::Builder;
+use crate::frontend::Bridge;
+use crate::frontend::server::{Builds, Gateway};
 
 impl Builder {
     /// Its services, to which a server may add others.
     #[must_use]
     pub fn routes(&self) -> Routes {
         Routes::new(ControlServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE))
-            .add_service(Gateway::ByHeader(self.clone()).server())
+            .add_service(Gateway::ByHeader(Box::new(self.clone())).server())
             .add_service(ContentServer::new(self.clone()))
     }
 
@@ -38,5 +40,17 @@ impl Builder {
                 _ = tokio::io::copy(&mut replies, &mut to_us) => {}
             }
         });
+    }
+}
+
+#[tonic::async_trait]
+impl Builds for Builder {
+    async fn bridge(&self, id: &str) -> Result<Option<Arc<Bridge>>, Status> {
+        let job = self.job(id).await?;
+        match (job.bridge.upgrade(), job.error) {
+            // The client shows whichever of its calls fails first.
+            (None, Some(error)) => Err(error.into()),
+            (bridge, _) => Ok(bridge),
+        }
     }
 }

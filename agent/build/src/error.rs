@@ -14,11 +14,12 @@ use agent_engine::image::PullError;
 use tokio::task::JoinError;
 use tonic::Status;
 
+use crate::language::ParseError;
+use crate::location::{Location, SourceFile};
+
 pub use self::code::pull_code;
 pub(crate) use self::failure::Failure;
 pub(crate) use self::invalid::Invalid;
-use crate::language::ParseError;
-use crate::location::{Location, SourceFile};
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 

@@ -8,6 +8,7 @@ pub(crate) mod epoch;
 mod ignore;
 mod image;
 pub(crate) mod planning;
+pub(crate) mod server;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -7,8 +7,6 @@ use crate::location::{Location, SourceFile};
 
 pub(crate) mod checks;
 pub(crate) mod command;
-#[cfg(test)]
-mod damaged;
 pub(crate) mod lines;
 pub(crate) mod mode;
 pub(crate) mod mounts;

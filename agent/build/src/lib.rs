@@ -15,10 +15,12 @@
 mod api;
 mod builder;
 mod cache;
+mod capabilities;
 mod classic;
 mod client;
 mod contexts;
 mod digests;
+mod epoch;
 mod error;
 mod export;
 mod frontend;

@@ -5,6 +5,8 @@
 
 mod config;
 mod copy;
+#[cfg(test)]
+mod damaged;
 mod run;
 pub(crate) mod source;
 mod stage;

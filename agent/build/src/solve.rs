@@ -29,15 +29,14 @@ use self::memo::Memo;
 use crate::cache::Cache;
 use crate::client::Client;
 use crate::error::{Failure, Invalid, Result};
-use crate::frontend::epoch;
 use crate::graph::{Graph, Kind, Node, Selection, State};
 use crate::operator::{self, Operator};
 use crate::options::Options;
 use crate::progress::Progress;
-use crate::select;
 use crate::snapshot::{Layer, Snapshot};
 use crate::store::Access;
 use crate::worker::Worker;
+use crate::{epoch, select};
 
 /// Each merge can double the layers, and overlayfs stacks no more than this.
 const MAX_MERGED: usize = 500;

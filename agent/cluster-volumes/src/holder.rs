@@ -12,8 +12,8 @@ use proto::v1::{VolumeAssignment, VolumeReport};
 
 use super::backup::Schedule;
 use super::controllers::report;
-use super::worker::mark;
 use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
+use crate::round::mark;
 
 /// A volume with more directories, links and empty files is not empty.
 const MAX_EMPTY_ENTRIES: usize = 100;

@@ -9,19 +9,18 @@ use std::time::{Duration, Instant};
 use agent_engine::image::Reference;
 use agent_engine::storage::rsync::Mirror;
 use agent_engine::storage::{Error, tool};
-use agent_engine::volume::{Role as MarkRole, Stored};
+use agent_engine::volume::{Mark, Role as MarkRole, Stored};
 use agent_node::error::of_service_image;
 use agent_task::volume as rules;
 use agent_task::volume::Step;
 use proto::v1::volume_assignment::Role;
 use proto::v1::volume_report::Kind;
-use proto::v1::{MoveImage, OpenVolumesRequest, OpenedVolume, PeerNode, VolumeReport};
+use proto::v1::{MoveImage, OpenVolumesRequest, OpenedVolume, PeerNode, VolumeAssignment, VolumeReport};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::controllers::report;
 use super::copy_age::{self, Current};
 use super::pull::{Client, Remote};
-use super::worker::mark;
 use super::{Assigned, ClusterVolumes, Fault, on_disk, snapshot_name};
 
 const RETRY: Duration = Duration::from_millis(500);
@@ -393,4 +392,8 @@ impl ClusterVolumes {
         }
         Err(Fault::Busy(String::new()))
     }
+}
+
+pub(crate) fn mark(assigned: &VolumeAssignment, role: MarkRole) -> Mark {
+    Mark { id: assigned.id, epoch: assigned.epoch, role, needs_lease: false, is_plain: assigned.is_plain }
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_engine::volume::{Mark, Role as MarkRole, Stored};
-use agent_task::volume::{self as rules, Step};
+use agent_task::volume as rules;
+use agent_task::volume::Step;
 use proto::v1::volume_assignment::{Pending, Role};
 use proto::v1::volume_report::Kind;
 use proto::v1::{VolumeAssignment, VolumeReport};
@@ -13,13 +14,10 @@ use tracing::{info, warn};
 use super::controllers::report;
 use super::round::Puller;
 use super::{ClusterVolumes, Fault, POLL, on_disk};
+use crate::round::mark;
 
 /// Until a step that has failed is tried again.
 const RETRY: Duration = Duration::from_secs(10);
-
-pub(crate) fn mark(assigned: &VolumeAssignment, role: MarkRole) -> Mark {
-    Mark { id: assigned.id, epoch: assigned.epoch, role, needs_lease: false, is_plain: assigned.is_plain }
-}
 
 impl ClusterVolumes {
     /// Returns when the volume is no longer assigned.

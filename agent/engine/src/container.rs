@@ -8,12 +8,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::network::spec::{EndpointInfo, EndpointSpec};
+use crate::state::ContainerState;
+
 pub(crate) mod admit;
 pub mod attach;
 pub mod collector;
 pub(crate) mod collectors;
 pub(crate) mod commit;
 pub(crate) mod connect;
+pub(crate) mod context;
+pub(crate) mod copy;
 pub(crate) mod create;
 mod device_names;
 pub(crate) mod endpoint;
@@ -24,6 +29,7 @@ pub(crate) mod files;
 pub(crate) mod fleeting;
 pub(crate) mod freeze;
 pub mod health;
+mod host_check;
 pub(crate) mod identity;
 pub mod isolation;
 pub(crate) mod launch;
@@ -65,7 +71,6 @@ pub use self::prune::{PruneFilter, Pruned};
 pub use self::stop::StopOptions;
 pub use self::top::Process;
 pub use self::update::Update;
-use crate::network::spec::{EndpointInfo, EndpointSpec};
 pub use agent_runtime::container::{LogDriver, WindowSize};
 pub use container_spec::limits::{Limits, MEMORY_MINIMUM};
 pub use container_spec::port::{HostPorts, PortMapping, Protocol};
@@ -194,46 +199,6 @@ impl MemoryFile {
 impl std::fmt::Debug for MemoryFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "MemoryFile({}, {} bytes)", self.path, self.content.len())
-    }
-}
-
-/// Where a container is in its life.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ContainerState {
-    /// Made, never started.
-    Created,
-    /// Its first process lives.
-    Running,
-    /// It lives and stands still.
-    Paused,
-    /// Its first process has ended, and it is about to be started again.
-    Restarting,
-    /// Its first process has ended.
-    Exited,
-}
-
-impl ContainerState {
-    /// Whether its first process lives, be it that it stands still.
-    pub fn is_alive(self) -> bool {
-        matches!(self, ContainerState::Running | ContainerState::Paused)
-    }
-
-    /// Whether its first process has ended, be it for good or not.
-    pub fn has_ended(self) -> bool {
-        matches!(self, ContainerState::Exited | ContainerState::Restarting)
-    }
-}
-
-impl std::fmt::Display for ContainerState {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            ContainerState::Created => "created",
-            ContainerState::Running => "running",
-            ContainerState::Paused => "paused",
-            ContainerState::Restarting => "restarting",
-            ContainerState::Exited => "exited",
-        })
     }
 }
 

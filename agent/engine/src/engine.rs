@@ -15,12 +15,12 @@ use tokio::sync::broadcast;
 use self::duties::Duties;
 use crate::attestor::Attestations;
 use crate::config::ImageGc;
+use crate::container::context::Context;
 use crate::container::life::Event;
 use crate::container::record::Entry;
 use crate::container::{
     Container, ContainerConfig, ContainerEvent, MemoryFile, StopOptions, WindowSize, statistics, usage,
 };
-use crate::context::Context;
 use crate::dns::Directory;
 use crate::host::Host;
 use crate::image::Images;

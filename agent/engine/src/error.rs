@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use agent_runtime::cgroup::CgroupError;
 
-use crate::container::ContainerState;
+use crate::files::FilesError;
 use crate::image::PullError;
 use crate::network::NetworkError;
 use crate::records::RecordsError;
 use crate::snapshot::SnapshotError;
+use crate::state::ContainerState;
 use crate::volume::VolumeError;
 
 /// Why the engine refused or failed. `#[source]` chains end at the kernel's word.
@@ -101,7 +102,7 @@ pub enum EngineError {
     Image(#[from] PullError),
     /// Files of containers.
     #[error(transparent)]
-    Files(#[from] crate::files::FilesError),
+    Files(#[from] FilesError),
     /// Volumes.
     #[error(transparent)]
     Volume(#[from] VolumeError),

@@ -28,7 +28,6 @@ mod root;
 pub(crate) mod session;
 pub(crate) mod stubs;
 mod tree;
-pub(crate) mod view;
 mod whole;
 
 pub use changes::{Change, ChangeKind};
@@ -88,6 +87,11 @@ impl Copied {
             self.notes.push(text.into());
         }
     }
+}
+
+/// A path for a message: bounded, and without control characters that a terminal would obey.
+pub(crate) fn printable(path: &[u8]) -> String {
+    String::from_utf8_lossy(path).chars().take(200).flat_map(char::escape_debug).collect()
 }
 
 /// Why files of a container could not be copied. Paths are those in the container, made printable.
@@ -152,9 +156,4 @@ impl FilesError {
     pub(crate) fn helper(reason: impl std::fmt::Display) -> Self {
         FilesError::Helper { reason: reason.to_string() }
     }
-}
-
-/// A path for a message: bounded, and without control characters that a terminal would obey.
-pub(crate) fn printable(path: &[u8]) -> String {
-    String::from_utf8_lossy(path).chars().take(200).flat_map(char::escape_debug).collect()
 }

@@ -10,13 +10,11 @@ use std::path::Path;
 use agent_runtime::cgroup::Layout;
 use agent_runtime::trial::Trial;
 
-use crate::EngineError;
-use crate::container::ContainerConfig;
-use crate::container::isolation::{NetworkMode, Seccomp};
+use self::facts::Facts;
 
 mod facts;
 pub(crate) mod kernel;
-mod rootless;
+pub(crate) mod rootless;
 pub(crate) mod trial;
 
 /// Processes and threads a container may have on this host where nobody says otherwise.
@@ -32,8 +30,6 @@ pub(crate) fn page_size() -> usize {
     let size = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE).ok().flatten();
     size.and_then(|size| usize::try_from(size).ok()).unwrap_or(4096)
 }
-
-use self::facts::Facts;
 
 /// What becomes of something that a kernel may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -124,93 +120,25 @@ impl Host {
         self.missing(PIDS).is_none()
     }
 
-    /// Gives what is asked of nobody as this host can: users of its own where they can be had, else the host's, as Docker
-    /// does it everywhere.
-    pub(crate) fn fit(&self, config: &mut ContainerConfig) {
-        let users = &mut config.isolation.namespaces.user_host;
-        if users.is_none() && !self.has_own_users() {
-            *users = Some(true);
-        }
-    }
-
-    fn missing(&self, name: &str) -> Option<&Feature> {
+    pub(crate) fn missing(&self, name: &str) -> Option<&Feature> {
         self.lacks().find(|feature| feature.name == name)
-    }
-
-    /// A warning if something is asked for that this kernel takes and ignores.
-    pub(crate) fn warning(&self, config: &ContainerConfig) -> Option<String> {
-        let missing = config.isolation.resources.memory_reservation.and(self.missing(RESERVATIONS));
-        let is_on_host = config.isolation.namespaces.network == NetworkMode::Host;
-        let missing = missing.or(self.missing(rootless::HOST_NETWORK).filter(|_| is_on_host));
-        missing.map(|feature| feature.detail.clone())
-    }
-
-    /// Refuses what needs something that is not there.
-    pub(crate) fn check(&self, config: &ContainerConfig) -> Result<(), EngineError> {
-        if self.lacks().next().is_none() {
-            return Ok(());
-        }
-        for (option, asked, needs) in needs(config) {
-            if asked && let Some(feature) = self.missing(needs) {
-                let rule =
-                    format!("this host has no {needs}; {} (`ctl info` shows what it has)", feature.detail);
-                return Err(EngineError::invalid(option, rule));
-            }
-        }
-        Ok(())
     }
 }
 
 const VERSION_2: &str = "cgroup version 2";
-const MEMORY: &str = "cgroup controller memory";
-const PIDS: &str = "cgroup controller pids";
-const CPU: &str = "cgroup controller cpu";
-const CPUSET: &str = "cgroup controller cpuset";
-const DISKS: &str = "cgroup controller io";
-const REAL_TIME: &str = "real-time budgets of cgroups";
-const WEIGHTS: &str = "weights of disk accesses";
-const SWAP: &str = "swap accounting";
-const RESERVATIONS: &str = "memory reservations";
-const USERS: &str = "user namespaces";
-const MAPPED: &str = "overlays with mapped ids";
-const SECCOMP: &str = "system call filters";
-const QUOTAS: &str = "project quotas";
-
-/// Option, whether it is asked for, and what it needs.
-fn needs(config: &ContainerConfig) -> Vec<(&'static str, bool, &'static str)> {
-    let limits = &config.limits;
-    let isolation = &config.isolation;
-    let resources = &isolation.resources;
-    let own_users = isolation.own_users();
-    let filtered = !isolation.confinement.privileged && isolation.confinement.seccomp != Seccomp::Unconfined;
-    vec![
-        ("memory", limits.memory_bytes.is_some(), MEMORY),
-        ("memory-reservation", resources.memory_reservation.is_some(), MEMORY),
-        ("pids-limit", limits.pids.is_some(), PIDS),
-        ("pid", isolation.namespaces.pid_host, rootless::HOST_NAMESPACES),
-        ("cgroupns", isolation.namespaces.cgroup_host, rootless::HOST_NAMESPACES),
-        ("cpus", limits.nano_cpus.is_some(), CPU),
-        ("cpu-period", resources.cpu_period.is_some(), CPU),
-        ("cpu-quota", resources.cpu_quota.is_some(), CPU),
-        ("cpu-shares", resources.cpu_shares.is_some(), CPU),
-        ("cpu-rt-runtime", resources.cpu_rt_runtime.is_some(), REAL_TIME),
-        ("cpu-rt-period", resources.cpu_rt_period.is_some(), REAL_TIME),
-        ("cpuset-cpus", !resources.cpuset_cpus.is_empty(), CPUSET),
-        ("cpuset-mems", !resources.cpuset_mems.is_empty(), CPUSET),
-        // Without a limit of swap nothing has to be counted.
-        ("memory-swap", resources.memory_swap.is_some_and(|bytes| bytes != -1), SWAP),
-        ("blkio-weight", resources.blkio_weight.is_some(), WEIGHTS),
-        ("blkio-weight-device", !resources.blkio_weight_device.is_empty(), WEIGHTS),
-        ("device-read-bps", !resources.device_read_bps.is_empty(), DISKS),
-        ("device-write-bps", !resources.device_write_bps.is_empty(), DISKS),
-        ("device-read-iops", !resources.device_read_iops.is_empty(), DISKS),
-        ("device-write-iops", !resources.device_write_iops.is_empty(), DISKS),
-        ("storage-opt", resources.root_bytes.is_some(), QUOTAS),
-        ("userns", own_users, USERS),
-        ("userns", own_users, MAPPED),
-        ("security-opt", filtered, SECCOMP),
-    ]
-}
+pub(crate) const MEMORY: &str = "cgroup controller memory";
+pub(crate) const PIDS: &str = "cgroup controller pids";
+pub(crate) const CPU: &str = "cgroup controller cpu";
+pub(crate) const CPUSET: &str = "cgroup controller cpuset";
+pub(crate) const DISKS: &str = "cgroup controller io";
+pub(crate) const REAL_TIME: &str = "real-time budgets of cgroups";
+pub(crate) const WEIGHTS: &str = "weights of disk accesses";
+pub(crate) const SWAP: &str = "swap accounting";
+pub(crate) const RESERVATIONS: &str = "memory reservations";
+pub(crate) const USERS: &str = "user namespaces";
+pub(crate) const MAPPED: &str = "overlays with mapped ids";
+pub(crate) const SECCOMP: &str = "system call filters";
+pub(crate) const QUOTAS: &str = "project quotas";
 
 fn feature(name: &'static str, there: bool, detail: impl Into<String>, without: &str) -> Feature {
     let (availability, detail) = match there {
@@ -347,6 +275,7 @@ fn quotas(filesystem: &str, options: &BTreeSet<String>) -> Feature {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::container::ContainerConfig;
 
     /// An option, what a host lacks for it, and who asks for it.
     type Case = (&'static str, fn(&mut Facts), fn(&mut ContainerConfig));

@@ -10,7 +10,6 @@ mod blocking;
 pub mod cdi;
 mod config;
 pub mod container;
-mod context;
 mod engine;
 mod error;
 pub mod files;
@@ -18,9 +17,11 @@ pub mod host;
 mod keeper;
 mod locks;
 mod recovery;
+mod state;
 pub mod volume;
 pub mod web;
 
+pub use self::state::ContainerState;
 pub use attestor::Attestations;
 pub use config::{EngineConfig, ImageGc};
 pub use container::attach::Attachment;
@@ -31,8 +32,8 @@ pub use container::logs::{LogEntry, LogOptions, LogRetention};
 pub use container::statistics::{Counts, Interface, Statistics};
 pub use container::usage::{Traffic, Usage};
 pub use container::{
-    Container, ContainerConfig, ContainerEvent, ContainerEventKind, ContainerState, Limits, LogDriver,
-    PortMapping, Process, Protocol, PruneFilter, Pruned, StopOptions, WindowSize,
+    Container, ContainerConfig, ContainerEvent, ContainerEventKind, Limits, LogDriver, PortMapping, Process,
+    Protocol, PruneFilter, Pruned, StopOptions, WindowSize,
 };
 pub use engine::{
     Building, CommitOptions, CopySteps, Description, DiskUsage, Engine, FoundData, ImportOptions, VolumeInUse,

@@ -10,14 +10,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_base::problems;
+use agent_base::{now_ms, problems};
 use agent_runtime::cgroup::Cgroup;
 use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::{ContainerState as Held, ContainerStatus, Exit, LastRun};
 
-use crate::EngineConfig;
-use crate::EngineError;
 use crate::blocking::blocking;
+use crate::container::context::Context;
 use crate::container::exec::Execs;
 use crate::container::files;
 use crate::container::freeze::Freezer;
@@ -28,13 +27,11 @@ use crate::container::mounting::Mounter;
 use crate::container::plug::Networking;
 use crate::container::record::Entry;
 use crate::container::registry::Registry;
-use crate::container::remove::Teardown;
-use crate::container::remove::end_cgroup;
-use crate::context::Context;
+use crate::container::remove::{Teardown, end_cgroup};
 use crate::keeper::Keeper;
 use crate::network::networks::Networks;
 use crate::snapshot::Snapshots;
-use agent_base::now_ms;
+use crate::{EngineConfig, EngineError};
 
 /// How often a container's recovery is tried: one that fails leaves its record and the host at odds.
 const TRIES: u32 = 3;

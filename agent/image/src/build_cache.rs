@@ -16,7 +16,7 @@ use agent_records::{Batch, Durability, Records, RecordsError, Table};
 const SAME_USE: u64 = 60_000;
 
 #[derive(Debug)]
-pub(super) struct BuildCache {
+pub(crate) struct BuildCache {
     records: Records,
     table: Table,
     /// Other names of steps, which are quicker to compute than their keys.

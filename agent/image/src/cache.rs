@@ -4,6 +4,7 @@
 //! request; its last digest is served only while that registry is down or at its pull limit.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
 use std::sync::Arc;
 
 use agent_base::now_ms;
@@ -22,9 +23,6 @@ use crate::registry::{Access, Wanted};
 use crate::{BlobWriter, Credentials, Images, Inner, OpenLayer, PullError, Reference};
 
 const TABLE: &str = "registry-cache";
-const DAY_MS: u64 = 24 * 3600 * 1000;
-/// What nobody has pulled for so long is collected.
-const MAX_IDLE_MS: u64 = 30 * DAY_MS;
 /// For upstream to resolve a tag whose last digest is known.
 const RESOLVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 static ANONYMOUS: Credentials = Credentials::ANONYMOUS;
@@ -261,10 +259,15 @@ async fn download(
     }
 }
 
+/// What nobody has pulled for so long is collected.
+const MAX_IDLE_MS: u64 = 30 * DAY_MS;
+
 /// What the cache keeps from a collection.
 pub(crate) async fn kept(inner: &Inner) -> Result<BTreeSet<Digest>, PullError> {
     used_since(inner, now_ms().saturating_sub(MAX_IDLE_MS)).await
 }
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// Forgets all other entries.
 async fn used_since(inner: &Inner, since_ms: u64) -> Result<BTreeSet<Digest>, PullError> {

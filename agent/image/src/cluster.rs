@@ -14,8 +14,9 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use crate::content::{ContentError, Digest};
-use crate::store::{ImageRecord, Origin};
-use crate::{Images, Inner, PullError, Reference, graph};
+use crate::reference::DOMAIN;
+use crate::store::{Origin, is_distributed};
+use crate::{Images, PullError, Reference, graph};
 
 pub use self::pins::Pins;
 pub use self::receive::Receiving;
@@ -24,8 +25,6 @@ mod pins;
 mod receive;
 mod replicate;
 
-/// The registry in references to images of the cluster.
-pub(crate) const DOMAIN: &str = "cluster.invalid";
 /// Bytes of a blob that are read at once.
 const PIECE: u64 = 256 << 10;
 /// Pieces that wait for their reader.
@@ -150,38 +149,4 @@ fn reference(name: Option<&Reference>, id: &Digest) -> Result<Reference, PullErr
     format!("{DOMAIN}/{path}@{id}")
         .parse::<Reference>()
         .map_err(|fault| PullError::Malformed(fault.to_string()))
-}
-
-/// A tag, which anybody may give, does not count.
-fn is_distributed(record: &ImageRecord) -> bool {
-    record.name.as_ref().is_some_and(|name| name.is_of_cluster() && name.digest().is_some())
-}
-
-/// Whether a blob belongs to an image that was distributed.
-pub(crate) async fn is_shared(
-    inner: &Arc<Inner>,
-    mut records: Vec<ImageRecord>,
-    digest: &Digest,
-) -> Result<bool, PullError> {
-    records.retain(is_distributed);
-    if records.iter().any(|record| record.id() == digest || record.blobs.contains(digest)) {
-        return Ok(true);
-    }
-    // A record lists the blobs of one platform only.
-    records.retain(|record| *record.id() != record.manifest);
-    let content = Arc::clone(&inner.content);
-    let digest = digest.clone();
-    tokio::task::spawn_blocking(move || {
-        let mut all = BTreeSet::new();
-        records.iter().try_for_each(|record| graph::reach(content.as_ref(), record.id(), &mut all))?;
-        Ok(all.contains(&digest))
-    })
-    .await?
-}
-
-/// The error for whoever takes the reserved name for a registry.
-pub(crate) fn no_registry() -> PullError {
-    PullError::Malformed(format!(
-        "{DOMAIN} is not a registry: use the whole reference that `ctl image distribute` prints, with its digest"
-    ))
 }

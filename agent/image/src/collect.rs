@@ -50,7 +50,7 @@ pub struct InUse {
 
 /// What is taken if nothing needs it.
 #[derive(Debug)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     Everything,
     /// Of these only: what one image led to.
     Only(BTreeSet<Digest>),
@@ -73,7 +73,7 @@ enum Thing {
     Layer(DiffId),
 }
 
-pub(super) async fn collect(
+pub(crate) async fn collect(
     inner: &Arc<Inner>,
     in_use: &(dyn Fn() -> InUse + Send + Sync),
     scope: Scope,

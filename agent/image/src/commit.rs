@@ -6,25 +6,25 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use agent_base::caller::Caller;
+use container_spec::architecture::host as host_architecture;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Map, Value, json};
 
 use super::config::{ImageConfig, MAX_CONFIG};
-use super::graph;
 use super::import::add_blob;
 use super::lease::Lease;
-use super::manifest::{GZIP_LAYER, MAX_MANIFEST, OWN_CONFIG, OWN_LAYER, OWN_MANIFEST, host_architecture};
+use super::manifest::{GZIP_LAYER, MAX_MANIFEST, OWN_CONFIG, OWN_LAYER, OWN_MANIFEST};
 use super::platform::Platform;
-use super::pull::{self, Layer};
 use super::store::{ImageRecord, Origin};
-use super::{Inner, PullError, Reference};
+use super::{Inner, PullError, Reference, graph, pull};
 use crate::content::{Algorithm, Digest, Expected, Hasher, Ingest};
 use crate::snapshot::DiffId;
-use agent_base::caller::Caller;
+use crate::variant::Layer;
 
 /// The annotation of a manifest that names the manifest of the image below.
-pub(super) const BASE_ANNOTATION: &str = "org.opencontainers.image.base.digest";
+pub(crate) const BASE_ANNOTATION: &str = "org.opencontainers.image.base.digest";
 
 /// What an image is made of.
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub struct NewImage {
     pub created_by: String,
 }
 
-pub(super) async fn commit(
+pub(crate) async fn commit(
     inner: &Arc<Inner>,
     new: NewImage,
     edit: impl FnOnce(&mut Map<String, Value>) + Send + 'static,

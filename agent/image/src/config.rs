@@ -13,7 +13,7 @@ use crate::snapshot::DiffId;
 use container_spec::health::Healthcheck;
 
 /// Longest configuration that is read, in bytes.
-pub(super) const MAX_CONFIG: u64 = 4 << 20;
+pub(crate) const MAX_CONFIG: u64 = 4 << 20;
 
 /// An image's configuration.
 #[derive(Debug, Clone, Default)]

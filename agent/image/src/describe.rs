@@ -122,7 +122,7 @@ impl Images {
 }
 
 /// What a platform is not here for.
-pub(super) fn not_for(image: &str, wanted: &Platform, variants: &[variant::Variant]) -> PullError {
+pub(crate) fn not_for(image: &str, wanted: &Platform, variants: &[variant::Variant]) -> PullError {
     let here: Vec<String> = variants
         .iter()
         .filter(|variant| variant.is_whole && variant.kind == variant::VariantKind::Image)

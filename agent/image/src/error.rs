@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use crate::content::{ContentError, Digest};
-use crate::snapshot::{DiffId, SnapshotError};
 use agent_records::RecordsError;
 
 use super::unpack::UnpackError;
+use crate::content::{ContentError, Digest};
+use crate::reference::DOMAIN;
+use crate::snapshot::{DiffId, SnapshotError};
 
 /// A failure to pull, import, look up or collect images.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -348,4 +349,11 @@ impl From<tokio::task::JoinError> for PullError {
     fn from(_: tokio::task::JoinError) -> Self {
         Self::Interrupted
     }
+}
+
+/// The error for whoever takes the reserved name for a registry.
+pub(crate) fn no_registry() -> PullError {
+    PullError::Malformed(format!(
+        "{DOMAIN} is not a registry: use the whole reference that `ctl image distribute` prints, with its digest"
+    ))
 }

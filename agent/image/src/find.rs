@@ -1,9 +1,11 @@
 //! Which image is meant: a name as Docker resolves it, a name with a digest, an id, or the beginning of one.
 
-use crate::content::Digest;
+use std::sync::Arc;
 
 use super::store::ImageRecord;
 use super::{Image, Images, PullError, Reference};
+use crate::Inner;
+use crate::content::Digest;
 
 /// Digits that are enough of an id, if no other one begins with them.
 const DIGITS: std::ops::RangeInclusive<usize> = 1..=128;
@@ -132,6 +134,25 @@ fn by_id(records: &[ImageRecord], hex: &str) -> Vec<Digest> {
 fn all_of(records: Vec<ImageRecord>, id: Digest, name: Option<Reference>) -> Found {
     let records = records.into_iter().filter(|record| *record.id() == id).collect();
     Found { id, name, records }
+}
+
+/// An image that is here, whole, under another name of its repository or since that moved on under none, and is what
+/// `name` pins. It gets that name too, and so stays whatever the other one comes to stand for.
+pub(crate) async fn by_digest(inner: &Arc<Inner>, name: &Reference) -> Result<Option<Image>, PullError> {
+    let Some(digest) = name.digest() else { return Ok(None) };
+    let is_it = |record: &ImageRecord| {
+        let same = match &record.name {
+            Some(other) => other.repository() == name.repository(),
+            None => record.pulled_from.is_empty() || record.pulled_from.contains(&name.repository()),
+        };
+        let whole = || record.layers.iter().all(|layer| inner.snapshots.has_layer(layer));
+        same && record.id() == digest && record.unpacked && !record.layers.is_empty() && whole()
+    };
+    let _writing = inner.store.exclusively().await;
+    let Some(record) = inner.store.records().await?.into_iter().find(is_it) else { return Ok(None) };
+    let record = ImageRecord { name: Some(name.clone()), ..record };
+    let record = inner.store.put_locked(record, true).await?;
+    inner.store.load(name.clone(), record).await.map(Some)
 }
 
 #[cfg(test)]

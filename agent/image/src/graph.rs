@@ -14,12 +14,12 @@ use crate::content::{ContentError, ContentStore, Digest};
 const DEPTH: usize = 8;
 
 /// The annotation of an attestation: which manifest it is about.
-pub(super) const ABOUT: &str = "vnd.docker.reference.digest";
+pub(crate) const ABOUT: &str = "vnd.docker.reference.digest";
 
 /// What names a blob.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Link {
+pub(crate) struct Link {
     #[serde(default)]
     pub(super) media_type: String,
     pub(super) digest: Digest,
@@ -61,7 +61,7 @@ impl Link {
 /// A document, as far as it leads somewhere.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Node {
+pub(crate) struct Node {
     #[serde(default)]
     pub(super) media_type: Option<String>,
     #[serde(default)]
@@ -111,7 +111,7 @@ pub(super) fn read(content: &dyn ContentStore, digest: &Digest) -> Result<Option
 ///
 /// # Errors
 /// When the store cannot be read. A document that is damaged leads nowhere: that is told, and no failure.
-pub(super) fn reach(
+pub(crate) fn reach(
     content: &dyn ContentStore,
     root: &Digest,
     into: &mut BTreeSet<Digest>,
@@ -143,7 +143,7 @@ pub(super) fn reach(
 
 /// The manifests below `root` that are no indexes, with their descriptors, in the order of the indexes; those that
 /// are not here too. `root` itself when it is a manifest.
-pub(super) fn manifests(
+pub(crate) fn manifests(
     content: &dyn ContentStore,
     root: &Link,
 ) -> Result<Vec<(Link, Option<Node>)>, ContentError> {

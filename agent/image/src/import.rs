@@ -5,19 +5,19 @@
 
 use std::sync::Arc;
 
+use container_spec::architecture::host as host_architecture;
 use serde_json::{Value, json};
-
-use crate::content::{ContentStore, Digest, Expected};
-use crate::snapshot::DiffId;
 
 use super::config::{ImageConfig, MAX_CONFIG};
 use super::lease::Lease;
-use super::manifest::{OWN_CONFIG, OWN_LAYER, OWN_MANIFEST, host_architecture};
+use super::manifest::{OWN_CONFIG, OWN_LAYER, OWN_MANIFEST};
 use super::store::{ImageRecord, Origin};
 use super::unpack::unpack;
 use super::{Image, Inner, PullError, Reference};
+use crate::content::{ContentStore, Digest, Expected};
+use crate::snapshot::DiffId;
 
-pub(super) async fn import(
+pub(crate) async fn import(
     inner: &Arc<Inner>,
     name: &Reference,
     layers: Vec<Vec<u8>>,
@@ -110,7 +110,7 @@ fn add_layer(inner: &Inner, bytes: &[u8], lease: &Lease) -> Result<DiffId, PullE
 }
 
 /// Takes in a blob that is in memory, held by the lease before it is looked for.
-pub(super) fn add_blob(content: &dyn ContentStore, bytes: &[u8], lease: &Lease) -> Result<Digest, PullError> {
+pub(crate) fn add_blob(content: &dyn ContentStore, bytes: &[u8], lease: &Lease) -> Result<Digest, PullError> {
     let digest = Digest::of(bytes);
     lease.hold(&digest);
     if content.size(&digest)? != Some(bytes.len() as u64) {

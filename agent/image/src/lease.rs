@@ -15,7 +15,7 @@ use crate::content::Digest;
 
 /// All leases of a host. Clones are the same.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Leases {
+pub(crate) struct Leases {
     state: Arc<Mutex<State>>,
 }
 
@@ -30,7 +30,7 @@ struct State {
 
 /// What one piece of work holds, until it is dropped.
 #[derive(Debug)]
-pub(super) struct Lease {
+pub(crate) struct Lease {
     leases: Leases,
     held: Mutex<BTreeSet<Digest>>,
 }

@@ -20,16 +20,13 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use futures::FutureExt as _;
-use parking_lot::Mutex;
-use tokio::sync::{Notify, RwLock, Semaphore, watch};
-
-use crate::content::{ContentStore, Digest, LocalContent};
-use crate::snapshot::{DiffId, Snapshots};
 use agent_base::caller::Caller;
 use agent_base::events::Events;
 use agent_base::opaque::Opaque;
 use agent_records::Records;
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, RwLock, Semaphore, watch};
 
 use self::build_cache::BuildCache;
 use self::collect::Scope;
@@ -41,7 +38,10 @@ use self::registry::Registry;
 use self::store::ImageStore;
 use self::unfinished::Unfinished;
 use self::unpack::Unpacker;
+use crate::content::{ContentStore, Digest, LocalContent};
+use crate::snapshot::{DiffId, Snapshots};
 
+pub use self::blob_writer::BlobWriter;
 pub use self::build_cache::{CacheFilter, CachedStep};
 pub use self::cache::CachedManifest;
 pub use self::catalogue::{ImageFilter, ImageSummary, VariantSummary};
@@ -55,7 +55,6 @@ pub use self::draft::Hold;
 pub use self::draft::{Draft, DraftLayer};
 pub use self::error::PullError;
 pub use self::find::Found;
-pub use self::hosted::BlobWriter;
 pub use self::load::Loaded;
 pub use self::pattern::matches as name_matches;
 pub use self::peer::{LayerRequest, LayerStream, OpenLayer, Peer, PeerFault, Peers};
@@ -76,6 +75,7 @@ pub use self::unpack::{Limits, UnpackError, Unpacked, unpack, unpack_main};
 pub use self::variant::VariantKind;
 
 mod backup;
+mod blob_writer;
 mod build_cache;
 mod cache;
 mod catalogue;
@@ -322,7 +322,7 @@ impl Images {
         options: &PushOptions,
         progress: impl Fn(PushProgress) + Send + Sync,
     ) -> Result<Pushed, PullError> {
-        let pushed = push::push(self, reference, options, &progress).boxed().await?;
+        let pushed = staging::publish::push(self, reference, options, &progress).boxed().await?;
         self.tell("push", &reference.to_string(), &reference.to_string());
         Ok(pushed)
     }

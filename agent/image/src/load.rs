@@ -6,12 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use agent_base::caller::Caller;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::content::Digest;
-use agent_base::caller::Caller;
-
+use self::archive::Files;
 use super::collect::{self, Scope};
 use super::describe::not_for;
 use super::lease::Lease;
@@ -19,15 +18,15 @@ use super::platform::Platform;
 use super::pull::progress::{LayerStep, PullProgress};
 use super::remove::AllInUse;
 use super::store::{ImageRecord, Origin};
-use super::variant;
-use super::{Images, Inner, PullError, Reference};
+use super::{Images, Inner, PullError, Reference, variant};
+use crate::content::Digest;
+use crate::pull;
 
 mod archive;
 mod docker;
 mod layout;
 mod received;
 
-use self::archive::Files;
 pub(super) use self::received::{Received, plain};
 
 /// Images in one archive.
@@ -130,7 +129,7 @@ fn take_in(
         for found in variant::all(inner.content.as_ref(), &root)? {
             lease.hold_all(&found.run.iter().flat_map(variant::Run::diff_ids).collect::<Vec<_>>());
         }
-        let unpacked = variant::unpack(inner, &root, caller, &|layer| {
+        let unpacked = pull::unpack(inner, &root, caller, &|layer| {
             let digest = layer.blob.digest.clone();
             progress(PullProgress::Layer { digest, step: LayerStep::Unpacking });
         });

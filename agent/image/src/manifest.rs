@@ -3,21 +3,20 @@
 //! A document is read by its media type, never by guessing, and one that could be read as both a manifest and an
 //! index is refused (CVE-2021-41190): two programs would run two different images under one digest.
 
-pub(super) use container_spec::architecture::host as host_architecture;
 use serde::{Deserialize, Serialize};
 
 use super::platform::Platform;
 use crate::content::Digest;
 
 /// Longest manifest or index, in bytes; what registries agree on.
-pub(super) const MAX_MANIFEST: u64 = 4 << 20;
+pub(crate) const MAX_MANIFEST: u64 = 4 << 20;
 /// overlayfs mounts a few hundred lowers, and Docker makes no image of more than 127 layers.
 const MAX_LAYERS: usize = 256;
 const MAX_INDEX: usize = 1000;
 /// Longest layer as it is transferred, in bytes: 256 GiB.
 const MAX_LAYER: u64 = 1 << 38;
 
-pub(super) const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
+pub(crate) const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const DOCKER_LIST: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
 const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
@@ -30,13 +29,13 @@ pub(super) const ACCEPT: &str = concat!(
     "application/vnd.docker.distribution.manifest.v2+json"
 );
 /// The media type of manifests that are made here.
-pub(super) const OWN_MANIFEST: &str = OCI_MANIFEST;
+pub(crate) const OWN_MANIFEST: &str = OCI_MANIFEST;
 /// The media type of configurations that are made here.
-pub(super) const OWN_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
+pub(crate) const OWN_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 /// The media type of layers without compression.
-pub(super) const OWN_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
+pub(crate) const OWN_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 /// The media type of layers that are compressed with gzip, as those of commits are.
-pub(super) const GZIP_LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
+pub(crate) const GZIP_LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
 
 /// How a layer is compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +65,7 @@ impl Compression {
 /// A blob that a manifest names.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Descriptor {
+pub(crate) struct Descriptor {
     #[serde(default)]
     pub(super) media_type: String,
     pub(super) digest: Digest,
@@ -83,14 +82,14 @@ impl Descriptor {
 
 /// A manifest of one image.
 #[derive(Debug, Clone)]
-pub(super) struct Manifest {
+pub(crate) struct Manifest {
     pub(super) config: Descriptor,
     pub(super) layers: Vec<(Descriptor, Compression)>,
 }
 
 /// What a reference leads to.
 #[derive(Debug, Clone)]
-pub(super) enum Document {
+pub(crate) enum Document {
     Manifest(Manifest),
     /// The manifest of this platform within an index, or a further index that may have it.
     Index(Descriptor),
@@ -173,7 +172,7 @@ fn manifest(raw: Raw) -> Result<Manifest, String> {
     Ok(Manifest { config, layers: layers.collect::<Result<_, String>>()? })
 }
 
-pub(super) fn compression(media_type: &str) -> Result<Compression, String> {
+pub(crate) fn compression(media_type: &str) -> Result<Compression, String> {
     match media_type {
         GZIP_LAYER | "application/vnd.docker.image.rootfs.diff.tar.gzip" => Ok(Compression::Gzip),
         OWN_LAYER | "application/vnd.docker.image.rootfs.diff.tar" => Ok(Compression::None),
@@ -219,6 +218,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use container_spec::architecture::host as host_architecture;
 
     const HEX: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 

@@ -3,9 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use container_spec::architecture::host as host_architecture;
 use serde::{Deserialize, Serialize};
-
-use super::manifest::host_architecture;
 
 mod emulation;
 

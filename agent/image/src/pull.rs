@@ -7,16 +7,11 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use agent_base::caller::Caller;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 
-use crate::content::{ContentError, Digest, Expected};
-use crate::snapshot::DiffId;
-use agent_base::caller::Caller;
-
-pub(super) use self::layer::Layer;
 use self::progress::PullProgress;
-
 use super::config::{ImageConfig, MAX_CONFIG};
 use super::lease::Lease;
 use super::manifest::{Descriptor, Document, MAX_MANIFEST, Manifest};
@@ -25,13 +20,17 @@ use super::platform::Platform;
 use super::registry::{Access, Credentials, Fetched};
 use super::store::{ImageRecord, Origin};
 use super::{Image, Inner, PullError, Reference};
+use crate::content::{ContentError, Digest, Expected};
+use crate::find;
+use crate::snapshot::DiffId;
+use crate::variant::{Layer, Run, all, choose};
 
 mod attestation;
 pub(crate) mod from_nodes;
 mod layer;
-pub(super) mod progress;
-pub(super) mod share;
-pub(super) mod small;
+pub(crate) mod progress;
+pub(crate) mod share;
+pub(crate) mod small;
 pub(super) mod take_in;
 
 /// Indexes within indexes, and the manifest.
@@ -96,7 +95,7 @@ impl Asked<'_> {
     }
 }
 
-pub(super) async fn pull(
+pub(crate) async fn pull(
     images: &crate::Images,
     name: &Reference,
     options: &PullOptions,
@@ -234,7 +233,7 @@ async fn of_another_platform(
 }
 
 /// Unpacks a layer whose blob is here. Blocking.
-pub(super) fn unpack_stored(inner: &Inner, layer: &Layer, caller: &Caller) -> Result<(), PullError> {
+pub(crate) fn unpack_stored(inner: &Inner, layer: &Layer, caller: &Caller) -> Result<(), PullError> {
     take_in::run(inner, layer, take_in::Source::Stored, caller)
 }
 
@@ -288,7 +287,7 @@ async fn already(
         |image: &Image| image.unpacked && image.layers.iter().all(|layer| inner.snapshots.has_layer(layer));
     match inner.store.get(name).await?.filter(is_whole) {
         Some(image) => Ok(Some(image)),
-        None => super::resolve::by_digest(inner, name).await,
+        None => find::by_digest(inner, name).await,
     }
 }
 
@@ -400,4 +399,37 @@ async fn configuration(
         }
     }
     Ok((config, diff_ids))
+}
+
+/// Unpacks this host's variant of `root`, if it is here. Blocking.
+///
+/// # Errors
+/// When a layer cannot be unpacked, or is not what the configuration says.
+pub(crate) fn unpack(
+    inner: &Arc<Inner>,
+    root: &Digest,
+    caller: &Caller,
+    told: &dyn Fn(&Layer),
+) -> Result<(), PullError> {
+    let variants = all(inner.content.as_ref(), root)?;
+    let Some(run) = choose(&variants, &Platform::host()).and_then(|variant| variant.run.as_ref()) else {
+        return Ok(());
+    };
+    run.unpack(inner, caller, told)
+}
+
+impl Run {
+    /// Unpacks those of its layers that are not unpacked yet. Blocking.
+    pub(super) fn unpack(
+        &self,
+        inner: &Inner,
+        caller: &Caller,
+        told: &dyn Fn(&Layer),
+    ) -> Result<(), PullError> {
+        for layer in self.layers.iter().filter(|layer| !inner.snapshots.has_layer(&layer.diff_id)) {
+            told(layer);
+            unpack_stored(inner, layer, caller)?;
+        }
+        Ok(())
+    }
 }

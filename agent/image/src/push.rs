@@ -8,8 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::content::Digest;
-use agent_base::caller::Caller;
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::graph::{Link, Node};
@@ -17,8 +15,8 @@ use super::lease::Lease;
 use super::manifest::{MAX_MANIFEST, OCI_INDEX, OWN_MANIFEST};
 use super::platform::Platform;
 use super::registry::{Access, Brought, Credentials, Sent};
-use super::store::ImageRecord;
-use super::{Images, Inner, PullError, Reference, Staging};
+use super::{Inner, PullError, Reference};
+use crate::content::Digest;
 
 /// Blobs that are sent at the same time.
 const SIDE_BY_SIDE: usize = 3;
@@ -93,31 +91,8 @@ struct Whole {
     documents: Vec<(Digest, Vec<u8>, String)>,
 }
 
-pub(super) async fn push(
-    images: &Images,
-    name: &Reference,
-    options: &PushOptions,
-    listener: &(dyn Fn(PushProgress) + Send + Sync),
-) -> Result<Pushed, PullError> {
-    let store = &images.inner.store;
-    let (caller, _waiting) = Caller::new();
-    let record = store.record(name).await?;
-    let record = record.ok_or_else(|| PullError::Absent { image: name.to_string() })?;
-    let staging = Staging { images: images.clone(), hold: images.hold(), caller };
-    let root = staging.compress_image(record.id()).await?;
-    let pushed =
-        upload(&images.inner, name, root.clone(), record.manifest.clone(), options, listener).await?;
-    if root != *record.id() {
-        let _writing = store.exclusively().await;
-        if let Some(now) = store.record(name).await?.filter(|now| now.id() == record.id()) {
-            store.put_locked(ImageRecord { pushed: Some(root), ..now }, true).await?;
-        }
-    }
-    Ok(pushed)
-}
-
 /// Pushes `root`, or `manifest` if not all of `root` is here.
-pub(super) async fn upload(
+pub(crate) async fn upload(
     inner: &Arc<Inner>,
     name: &Reference,
     root: Digest,

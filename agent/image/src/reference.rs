@@ -6,6 +6,7 @@
 //! the full one ([`Reference::full`]).
 
 use std::fmt;
+use std::io::Read as _;
 use std::str::FromStr;
 
 use container_spec::image::{self, DEFAULT_TAG, Parts, TAG_RULE};
@@ -39,7 +40,7 @@ impl Reference {
 
     /// Whether it names an image that was distributed to the cluster, which no registry has.
     pub fn is_of_cluster(&self) -> bool {
-        self.domain == crate::cluster::DOMAIN
+        self.domain == DOMAIN
     }
 
     /// The repository within the registry, such as `library/alpine`.
@@ -158,6 +159,9 @@ fn parse(text: &str) -> Result<Reference, &'static str> {
     let tag = tag.or(digest.is_none().then_some(DEFAULT_TAG)).map(str::to_owned);
     Ok(Reference { domain: domain.to_owned(), path, tag, digest })
 }
+
+/// The registry in references to images of the cluster.
+pub(crate) const DOMAIN: &str = "cluster.invalid";
 
 #[cfg(test)]
 mod tests {

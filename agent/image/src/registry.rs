@@ -23,14 +23,12 @@ use tokio::sync::Semaphore;
 use tokio::sync::mpsc::Sender;
 
 use self::memo::Memo;
-use crate::content::{ContentStore, Digest};
-
 use self::origin::{Origin, Target};
 use self::retry::Failure;
 use self::tokens::Tokens;
 use self::transport::{Request, Transport};
-
 use super::{PullError, Reference};
+use crate::content::{ContentStore, Digest};
 
 pub use self::credentials::Credentials;
 pub(super) use self::manifest::Fetched;
@@ -113,7 +111,7 @@ const MIRROR_REST: Duration = Duration::from_secs(30);
 
 /// A client for all registries.
 #[derive(Debug)]
-pub(super) struct Registry {
+pub(crate) struct Registry {
     transport: Transport,
     tokens: Tokens,
     cluster: Mutex<Option<ClusterRegistry>>,
@@ -129,7 +127,7 @@ pub(super) struct Registry {
 
 /// What is asked for, as whom, and who hears of it.
 #[derive(Clone, Copy)]
-pub(super) struct Access<'a> {
+pub(crate) struct Access<'a> {
     pub(super) image: &'a Reference,
     /// Given with the request; else the host's own are taken.
     pub(super) login: Option<&'a Credentials>,
@@ -141,7 +139,7 @@ pub(super) struct Access<'a> {
 
 /// A blob to fetch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted<'a> {
+pub(crate) struct Wanted<'a> {
     /// "layer" or "configuration".
     pub(super) what: &'static str,
     pub(super) digest: &'a Digest,
@@ -333,8 +331,8 @@ impl Registry {
 
     /// Sends a request with what credentials it needs.
     async fn send(&self, target: &Target, request: &Request<'_>) -> Result<Response, Failure> {
-        if target.origin.name == crate::cluster::DOMAIN {
-            return Err(Failure::Final(crate::cluster::no_registry()));
+        if target.origin.name == crate::reference::DOMAIN {
+            return Err(Failure::Final(crate::error::no_registry()));
         }
         let send =
             |header: Option<String>| async move { self.transport.send(request, header.as_deref()).await };

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use super::registry::{Access, Credentials};
-use super::store::ImageRecord;
-use super::{Image, Images, Inner, Platform, PullError, Reference, VariantKind, variant};
+use super::{Images, Platform, PullError, Reference, VariantKind, variant};
 use crate::content::Digest;
 
 impl Images {
@@ -54,23 +53,4 @@ impl Images {
         memo.put(name, platforms.clone());
         Ok(platforms)
     }
-}
-
-/// An image that is here, whole, under another name of its repository or since that moved on under none, and is what
-/// `name` pins. It gets that name too, and so stays whatever the other one comes to stand for.
-pub(super) async fn by_digest(inner: &Arc<Inner>, name: &Reference) -> Result<Option<Image>, PullError> {
-    let Some(digest) = name.digest() else { return Ok(None) };
-    let is_it = |record: &ImageRecord| {
-        let same = match &record.name {
-            Some(other) => other.repository() == name.repository(),
-            None => record.pulled_from.is_empty() || record.pulled_from.contains(&name.repository()),
-        };
-        let whole = || record.layers.iter().all(|layer| inner.snapshots.has_layer(layer));
-        same && record.id() == digest && record.unpacked && !record.layers.is_empty() && whole()
-    };
-    let _writing = inner.store.exclusively().await;
-    let Some(record) = inner.store.records().await?.into_iter().find(is_it) else { return Ok(None) };
-    let record = ImageRecord { name: Some(name.clone()), ..record };
-    let record = inner.store.put_locked(record, true).await?;
-    inner.store.load(name.clone(), record).await.map(Some)
 }

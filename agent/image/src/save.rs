@@ -82,7 +82,7 @@ impl Images {
 }
 
 /// The archive of an image whose record is not in the store.
-pub(super) async fn unregistered(
+pub(crate) async fn unregistered(
     inner: Arc<Inner>,
     record: ImageRecord,
     names: Vec<Reference>,

@@ -3,15 +3,16 @@
 
 mod compress;
 mod layer;
+pub(crate) mod publish;
 
 use std::io::Write;
 use std::sync::Arc;
 
+use agent_base::caller::Caller;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use tokio::sync::mpsc;
 
-pub use self::compress::Codec;
 use super::draft::{DraftLayer, Hold};
 use super::import::add_blob;
 use super::lease::Lease;
@@ -20,7 +21,8 @@ use super::registry::{Access, Credentials, Wanted};
 use super::store::{ImageRecord, Origin};
 use super::{Images, Inner, Platform, PullError, PushOptions, Reference, pull, push, variant};
 use crate::content::{Digest, Expected};
-use agent_base::caller::Caller;
+
+pub use self::compress::Codec;
 
 /// Bytes that are read at once, and how many such pieces may wait.
 const PIECE: usize = 256 << 10;
@@ -130,7 +132,7 @@ impl Staging {
         let blob: Descriptor =
             serde_json::from_value(layer.descriptor.clone()).map_err(|error| unusable(error.to_string()))?;
         let compression = manifest::compression(&blob.media_type).map_err(unusable)?;
-        let layer = pull::Layer { blob, compression, diff_id: layer.diff_id.clone() };
+        let layer = variant::Layer { blob, compression, diff_id: layer.diff_id.clone() };
         self.blocking(move |inner, _, caller| pull::unpack_stored(inner, &layer, caller)).await
     }
 

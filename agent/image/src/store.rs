@@ -5,22 +5,22 @@
 //! removes it: as in Docker, a pull or a build takes nothing away by itself.
 
 use std::collections::BTreeSet;
+use std::io::Read as _;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
-use crate::content::{ContentStore, Digest};
-use crate::snapshot::DiffId;
 use agent_base::counted::Counted;
 use agent_records::{Batch, Durability, Records, Table};
+use serde::{Deserialize, Serialize};
 
 use super::config::MAX_CONFIG;
 use super::{Image, ImageConfig, PullError, Reference};
+use crate::content::{ContentStore, Digest};
+use crate::snapshot::DiffId;
 
 /// Where an image came from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     /// Nobody wrote it down, or it was made or loaded here: it may be the only copy.
     #[default]
     Here,
@@ -30,7 +30,7 @@ pub(super) enum Origin {
 
 /// What is written down of a name.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct ImageRecord {
+pub(crate) struct ImageRecord {
     /// `None`: nothing names it.
     #[serde(default)]
     pub(super) name: Option<Reference>,
@@ -94,7 +94,7 @@ fn nameless(id: &Digest) -> String {
 }
 
 #[derive(Debug)]
-pub(super) struct ImageStore {
+pub(crate) struct ImageStore {
     records: Records,
     table: Table,
     content: Arc<dyn ContentStore>,
@@ -243,6 +243,11 @@ impl ImageStore {
             unpacked: record.unpacked,
         })
     }
+}
+
+/// A tag, which anybody may give, does not count.
+pub(crate) fn is_distributed(record: &ImageRecord) -> bool {
+    record.name.as_ref().is_some_and(|name| name.is_of_cluster() && name.digest().is_some())
 }
 
 #[cfg(test)]

@@ -7,13 +7,13 @@ use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
+use agent_records::Records;
+use container_spec::architecture::host as host_architecture;
 use serde_json::{Value, json};
 
-use super::manifest::host_architecture;
 use super::{Images, PullError, PullOptions, PullProgress, Reference, RegistryOptions};
 use crate::content::{Digest, LocalContent};
 use crate::snapshot::Snapshots;
-use agent_records::Records;
 
 mod attesting;
 mod compressions;

@@ -16,7 +16,7 @@ const KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 const MAX_PULLS: usize = 16;
 
 #[derive(Debug)]
-pub(super) struct Unfinished {
+pub(crate) struct Unfinished {
     records: Records,
     table: Table,
 }

@@ -2,19 +2,15 @@
 //! them; an image without an index has one. Which of them are here, which one is run on this host, and what its
 //! record says then.
 
-use std::sync::Arc;
-
-use crate::content::{ContentError, ContentStore, Digest};
-use crate::snapshot::DiffId;
-use agent_base::caller::Caller;
-
 use super::config::{ImageConfig, MAX_CONFIG};
 use super::graph::{self, ABOUT, Link, Node};
 use super::manifest::{Document, MAX_MANIFEST, OWN_MANIFEST};
 use super::platform::Platform;
-use super::pull::Layer;
 use super::store::{ImageRecord, Origin};
 use super::{Inner, PullError};
+use crate::content::{ContentError, ContentStore, Digest};
+use crate::manifest::{Compression, Descriptor};
+use crate::snapshot::DiffId;
 
 /// What a manifest of an image is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +25,7 @@ pub enum VariantKind {
 
 /// One manifest of an image.
 #[derive(Debug, Clone)]
-pub(super) struct Variant {
+pub(crate) struct Variant {
     pub(super) link: Link,
     pub(super) kind: VariantKind,
     pub(super) platform: Option<Platform>,
@@ -42,7 +38,7 @@ pub(super) struct Variant {
 
 /// What is run.
 #[derive(Debug, Clone)]
-pub(super) struct Run {
+pub(crate) struct Run {
     pub(super) config: ImageConfig,
     pub(super) config_digest: Digest,
     pub(super) layers: Vec<Layer>,
@@ -52,27 +48,13 @@ impl Run {
     pub(super) fn diff_ids(&self) -> Vec<DiffId> {
         self.layers.iter().map(|layer| layer.diff_id.clone()).collect()
     }
-
-    /// Unpacks those of its layers that are not unpacked yet. Blocking.
-    pub(super) fn unpack(
-        &self,
-        inner: &Inner,
-        caller: &Caller,
-        told: &dyn Fn(&Layer),
-    ) -> Result<(), PullError> {
-        for layer in self.layers.iter().filter(|layer| !inner.snapshots.has_layer(&layer.diff_id)) {
-            told(layer);
-            super::pull::unpack_stored(inner, layer, caller)?;
-        }
-        Ok(())
-    }
 }
 
 /// Reads a manifest and its configuration strictly; both must be here.
 ///
 /// # Errors
 /// In words, what is wrong with it.
-pub(super) fn read(content: &dyn ContentStore, manifest: &Digest) -> Result<Run, String> {
+pub(crate) fn read(content: &dyn ContentStore, manifest: &Digest) -> Result<Run, String> {
     let words = |error: ContentError| error.to_string();
     let bytes = content.read_all(manifest, MAX_MANIFEST).map_err(words)?;
     let Document::Manifest(manifest) = Document::parse(&bytes, None)? else {
@@ -94,7 +76,7 @@ pub(super) fn read(content: &dyn ContentStore, manifest: &Digest) -> Result<Run,
 ///
 /// # Errors
 /// When a document that is here cannot be read.
-pub(super) fn all(content: &dyn ContentStore, root: &Digest) -> Result<Vec<Variant>, PullError> {
+pub(crate) fn all(content: &dyn ContentStore, root: &Digest) -> Result<Vec<Variant>, PullError> {
     graph::manifests(content, &Link::to(content, root)?)?
         .into_iter()
         .map(|(link, node)| look(content, link, node.as_ref()))
@@ -136,7 +118,7 @@ fn look(content: &dyn ContentStore, mut link: Link, node: Option<&Node>) -> Resu
 }
 
 /// The variant for a platform that is whole, if there is one.
-pub(super) fn choose<'v>(variants: &'v [Variant], platform: &Platform) -> Option<&'v Variant> {
+pub(crate) fn choose<'v>(variants: &'v [Variant], platform: &Platform) -> Option<&'v Variant> {
     let usable = variants
         .iter()
         .filter(|variant| variant.is_whole && variant.run.is_some() && variant.kind == VariantKind::Image);
@@ -152,7 +134,7 @@ pub(super) fn choose<'v>(variants: &'v [Variant], platform: &Platform) -> Option
 ///
 /// # Errors
 /// When nothing of it is here.
-pub(super) fn describe(
+pub(crate) fn describe(
     inner: &Inner,
     root: &Digest,
     wanted: &Platform,
@@ -192,19 +174,18 @@ pub(super) fn describe(
     })
 }
 
-/// Unpacks this host's variant of `root`, if it is here. Blocking.
-///
-/// # Errors
-/// When a layer cannot be unpacked, or is not what the configuration says.
-pub(super) fn unpack(
-    inner: &Arc<Inner>,
-    root: &Digest,
-    caller: &Caller,
-    told: &dyn Fn(&Layer),
-) -> Result<(), PullError> {
-    let variants = all(inner.content.as_ref(), root)?;
-    let Some(run) = choose(&variants, &Platform::host()).and_then(|variant| variant.run.as_ref()) else {
-        return Ok(());
-    };
-    run.unpack(inner, caller, told)
+/// A layer as manifest and configuration describe it together.
+#[derive(Debug, Clone)]
+pub(crate) struct Layer {
+    pub(crate) blob: Descriptor,
+    pub(crate) compression: Compression,
+    pub(crate) diff_id: DiffId,
+}
+
+impl Layer {
+    /// One that was made here, and compressed with gzip.
+    pub(crate) fn own(blob: &Digest, size: u64, diff_id: &DiffId) -> Self {
+        let blob = Descriptor::gzip_layer(blob.clone(), size);
+        Self { blob, compression: Compression::Gzip, diff_id: diff_id.clone() }
+    }
 }

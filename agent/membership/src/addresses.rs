@@ -7,8 +7,8 @@ use agent_engine::network::host_address::{self, HostAddress};
 use proto::v1::NodeOptions;
 use serde::{Deserialize, Serialize};
 
-use super::parts::DEFAULT_LISTEN;
 use crate::Options;
+use crate::options::DEFAULT_LISTEN;
 
 const CONTROLLER_PORT: u16 = 7443;
 const SWARM_CONTROLLER_PORT: u16 = 2377;

@@ -16,6 +16,7 @@ mod files;
 mod follow;
 mod leave;
 mod manager;
+pub mod options;
 pub mod parts;
 mod service;
 
@@ -31,7 +32,8 @@ use tracing::warn;
 use self::controller::Controller;
 
 pub use self::files::Files;
-pub use self::parts::{Features, Options, Parts};
+pub use self::options::Options;
+pub use self::parts::{Features, Parts};
 
 /// The membership. Cheap to clone; all clones are one.
 #[derive(Debug, Clone)]

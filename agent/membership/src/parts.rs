@@ -1,12 +1,12 @@
-//! The flags and handles that the agent gives to the membership.
+//! The handles that the agent gives to the membership.
 
 use std::fmt::Debug;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use agent_identity::Identity;
 use agent_identity::store::Store;
-use agent_identity::{Identity, JoinToken};
 use agent_node::link::Link;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -14,26 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::addresses::Addresses;
-
-/// The address of the node's API when none is named.
-pub const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 7444);
-
-/// The agent's flags of the same names; `agent --help` describes them.
-#[derive(Debug, Clone)]
-#[expect(missing_docs, reason = "they are flags")]
-pub struct Options {
-    pub data_dir: PathBuf,
-    pub run_dir: PathBuf,
-    pub listen: SocketAddr,
-    pub advertise: Option<String>,
-    pub data_address: Option<IpAddr>,
-    pub data_port: u16,
-    pub bridge: String,
-    pub join: Option<String>,
-    pub token: Option<JoinToken>,
-    pub controller_user: Option<String>,
-    pub controller_args: Vec<String>,
-}
+use crate::options::Options;
 
 /// The handles that the membership needs.
 #[derive(Debug)]
@@ -67,23 +48,4 @@ pub trait Features: Debug + Send + Sync {
 
     /// Removes the cluster's tasks, networks and router from this host. It can be repeated.
     fn remove(&self) -> BoxFuture<'_, ()>;
-}
-
-#[cfg(test)]
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            data_dir: PathBuf::new(),
-            run_dir: PathBuf::new(),
-            listen: DEFAULT_LISTEN,
-            advertise: None,
-            data_address: None,
-            data_port: 4789,
-            bridge: "roadstead0".to_owned(),
-            join: None,
-            token: None,
-            controller_user: None,
-            controller_args: Vec::new(),
-        }
-    }
 }

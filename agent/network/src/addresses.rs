@@ -37,7 +37,7 @@ struct Table {
 
 /// An address that somebody has for as long as this lives.
 #[derive(Debug)]
-pub(super) struct Lease {
+pub(crate) struct Lease {
     addresses: Addresses,
     container: String,
     number: u128,

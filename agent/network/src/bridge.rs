@@ -7,17 +7,17 @@ use std::time::Instant;
 
 use futures::TryStreamExt;
 use ipnet::IpNet;
-use rtnetlink::packet_route::{
-    AddressFamily,
-    link::LinkAttribute,
-    route::{RouteAddress, RouteAttribute, RouteMessage, RouteType},
-};
+use rtnetlink::packet_route::AddressFamily;
+use rtnetlink::packet_route::link::LinkAttribute;
+use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteType};
 use rtnetlink::{LinkBridge, LinkMessageBuilder, LinkUnspec, RouteMessageBuilder};
 
 use super::error::NetworkError;
-use super::link::{Links, request};
+use super::link::Links;
 use super::route_socket::skip_duplicate_detection;
 use super::sysctl;
+use crate::connection::request;
+use crate::link::HostRoute;
 
 /// The routing table of the host's own addresses.
 const LOCAL: u32 = 255;
@@ -26,7 +26,7 @@ const BEHIND_LOOPBACK: u32 = 4096;
 
 /// A bridge as it is to be.
 #[derive(Debug, Clone)]
-pub(super) struct Bridge {
+pub(crate) struct Bridge {
     /// Name of the interface.
     pub(super) name: String,
     /// The interface group that says whose it is.
@@ -169,12 +169,6 @@ impl Links {
     }
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct HostRoute {
-    destination: IpNet,
-    is_overlay: bool,
-}
-
 /// Where a route of our own kind leads: not to everything, to nobody, or to all of a network.
 fn destination(route: &RouteMessage) -> Option<IpNet> {
     let prefix = route.header.destination_prefix_length;
@@ -190,7 +184,7 @@ fn destination(route: &RouteMessage) -> Option<IpNet> {
 }
 
 /// What a bridge needs that is new.
-pub(super) fn set_up(name: &str, has_ipv6: bool) -> Result<(), NetworkError> {
+pub(crate) fn set_up(name: &str, has_ipv6: bool) -> Result<(), NetworkError> {
     // Lets answers to connections from 127.0.0.1 come back over the bridge.
     sysctl::ensure(&format!("net/ipv4/conf/{name}/route_localnet"), "1")?;
     if !has_ipv6 {

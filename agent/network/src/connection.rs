@@ -4,33 +4,30 @@
 //! lock, so each connection has a thread of its own. It also means that a reply which is not in the socket after the
 //! `send` never comes: its request fails with `ENOBUFS`, and the caller reads back or undoes what it may have changed.
 
-use std::{
-    cell::Cell,
-    io,
-    task::{Context, Poll},
-};
+use std::cell::Cell;
+use std::future::Future;
+use std::io;
+use std::task::{Context, Poll};
 
 use bytes::BufMut;
-use futures::{StreamExt, TryStreamExt, channel::oneshot, executor::block_on, future};
+use futures::channel::oneshot;
+use futures::executor::block_on;
+use futures::{StreamExt as _, TryStreamExt as _, future};
 use nix::libc::{ENOBUFS, MSG_DONTWAIT};
-use rtnetlink::{
-    Handle,
-    packet_core::NLMSG_ERROR,
-    packet_route::link::LinkMessage,
-    sys::{AsyncSocket, Socket, SocketAddr, protocols::NETLINK_ROUTE},
-};
+use rtnetlink::Handle;
+use rtnetlink::packet_core::NLMSG_ERROR;
+use rtnetlink::packet_route::link::LinkMessage;
+use rtnetlink::sys::protocols::NETLINK_ROUTE;
+use rtnetlink::sys::{AsyncSocket, Socket, SocketAddr};
 
-use super::{
-    error::NetworkError,
-    link::{is_gone, request},
-};
+use super::error::NetworkError;
 
 /// The header of a netlink message: length, type, flags, sequence number and port.
 type Header = [u8; 16];
 
 /// An open connection. Its thread ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub(super) handle: Handle,
     _stop: oneshot::Sender<()>,
 }
@@ -146,6 +143,28 @@ fn put_loss(request: &Header, buffer: &mut impl BufMut) {
     buffer.put_slice(&request[8..]);
     buffer.put_i32_ne(-ENOBUFS);
     buffer.put_slice(request);
+}
+
+/// Runs a request and names what it was for when it fails.
+pub(crate) async fn request<T>(
+    action: impl FnOnce() -> String,
+    request: impl Future<Output = Result<T, rtnetlink::Error>>,
+) -> Result<T, NetworkError> {
+    request.await.map_err(|error| NetworkError::Link { action: action(), source: to_io(error) })
+}
+
+fn to_io(error: rtnetlink::Error) -> io::Error {
+    match error {
+        rtnetlink::Error::NetlinkError(message) => message.to_io(),
+        other => io::Error::other(other),
+    }
+}
+
+pub(crate) fn is_gone(error: &io::Error) -> bool {
+    let code = error.raw_os_error();
+    [rustix::io::Errno::NODEV, rustix::io::Errno::NOENT]
+        .iter()
+        .any(|errno| code == Some(errno.raw_os_error()))
 }
 
 #[cfg(test)]

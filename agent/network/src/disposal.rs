@@ -14,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// Handle to the deleting task, which ends with it.
 #[derive(Debug)]
-pub(super) struct Disposal {
+pub(crate) struct Disposal {
     queue: mpsc::UnboundedSender<(String, u32)>,
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::port::HostPorts;
+use container_spec::port::HostPorts;
 
 /// An error of the network layer. A failed call leaves nothing half-made of what it was asked to make.
 #[derive(Debug, thiserror::Error)]

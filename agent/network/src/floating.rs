@@ -3,16 +3,19 @@
 //! A floating address has a full-length prefix and is deprecated, so the kernel never picks it as a source address. Its
 //! lifetime is a few seconds, so it disappears when the agent stops renewing it.
 
-use std::{io, net::IpAddr, time::Duration};
+use std::io;
+use std::net::IpAddr;
+use std::time::Duration;
 
 use futures::TryStreamExt;
 use ipnet::IpNet;
-use rtnetlink::packet_route::{
-    address::{AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo},
-    link::{LinkAttribute, LinkFlags},
+use rtnetlink::packet_route::address::{
+    AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo,
 };
+use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags};
 
-use crate::{NetworkError, connection::Connection, link::request, uplink};
+use crate::connection::{Connection, request};
+use crate::{NetworkError, uplink};
 
 mod announcement;
 pub mod election;

@@ -39,14 +39,14 @@ impl Network {
 }
 
 /// What the packet filter has to know of the bridge.
-pub(super) fn rules(config: &NetworkConfig) -> BridgeRules {
+pub(crate) fn rules(config: &NetworkConfig) -> BridgeRules {
     let subnets = std::iter::once(config.subnet.net()).chain(config.ipv6.map(IpNet::from)).collect();
     BridgeRules { subnets, masquerade: true, ..BridgeRules::default() }
 }
 
 /// The range of the default network: the one that is asked for. Where that is the default of all hosts and this one reaches
 /// others there, by an address, a route or a VPN, it is the next that is free; a bridge that is there keeps what it has.
-pub(super) async fn choose_subnet(links: &Links, config: &NetworkConfig) -> Result<Subnet, NetworkError> {
+pub(crate) async fn choose_subnet(links: &Links, config: &NetworkConfig) -> Result<Subnet, NetworkError> {
     if config.subnet != Subnet::DEFAULT {
         return Ok(config.subnet);
     }
@@ -71,7 +71,7 @@ pub(super) async fn choose_subnet(links: &Links, config: &NetworkConfig) -> Resu
 }
 
 /// What a bridge needs that is new.
-pub(super) async fn set_up_bridge(
+pub(crate) async fn set_up_bridge(
     links: &Links,
     config: &NetworkConfig,
     index: u32,

@@ -3,12 +3,11 @@
 use std::net::IpAddr;
 
 use futures::TryStreamExt;
-use rtnetlink::packet_route::{
-    address::{AddressAttribute, AddressMessage, AddressScope},
-    link::{LinkAttribute, LinkMessage},
-};
+use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
+use rtnetlink::packet_route::link::{LinkAttribute, LinkMessage};
 
-use crate::{connection::Connection, error::NetworkError, link::request};
+use crate::connection::{Connection, request};
+use crate::error::NetworkError;
 
 /// One address of one interface.
 #[derive(Debug, Clone, PartialEq, Eq)]

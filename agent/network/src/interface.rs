@@ -79,12 +79,12 @@ pub fn way_out<T>(interfaces: &[Interface], leads: impl Fn(&Interface) -> Option
 }
 
 /// The name of the host end of a container's pair on a network; the kernel allows 15 bytes.
-pub(super) fn host_end(container: &str, network: &str) -> String {
+pub(crate) fn host_end(container: &str, network: &str) -> String {
     named(HOST_PREFIX, container, network)
 }
 
 /// As [`host_end`], on a network of the cluster.
-pub(super) fn overlay_end(container: &str, network: &str) -> String {
+pub(crate) fn overlay_end(container: &str, network: &str) -> String {
     named(OVERLAY_PREFIX, container, network)
 }
 
@@ -95,7 +95,7 @@ fn named(prefix: &str, container: &str, network: &str) -> String {
 
 /// The directory of these files.
 #[derive(Debug, Clone)]
-pub(super) struct Notes {
+pub(crate) struct Notes {
     dir: PathBuf,
 }
 
@@ -137,7 +137,7 @@ impl Notes {
 }
 
 /// Removes what is written down of a container; nothing there is fine.
-pub(super) fn forget(path: &Path) -> Result<(), NetworkError> {
+pub(crate) fn forget(path: &Path) -> Result<(), NetworkError> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(failed("remove", path, error)),
         _ => Ok(()),

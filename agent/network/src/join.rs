@@ -22,19 +22,13 @@ use super::reaper::Plug;
 use super::spec::{Driver, EndpointSpec};
 use super::subnet::container_mac;
 use super::wiring::{Medium, Wire};
+use crate::networks::Held;
 
 /// Docker's option for what an interface is called in its container.
 const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
 
 /// Most link-local addresses of one interface.
 const MAX_LINK_LOCAL: usize = 64;
-
-/// An interface with what it has of its network.
-#[derive(Debug)]
-pub(super) struct Held {
-    pub(super) interface: Interface,
-    pub(super) leases: Vec<Lease>,
-}
 
 impl Networks {
     /// Gives a container these interfaces and no others, in a namespace that is made if it is not there; answers them

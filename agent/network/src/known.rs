@@ -3,19 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use agent_records::{Records, Table};
 use serde::{Deserialize, Serialize};
 
 use super::BridgeRules;
 use super::error::NetworkError;
 use super::options::Options;
 use super::spec::{Driver, NetworkSpec};
-use agent_records::{Records, Table};
-
-/// What interfaces of networks are called, before the first twelve digits of the id.
-pub(super) const PREFIX: &str = "rn-";
+use crate::options::PREFIX;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(crate) struct Record {
     pub(super) spec: NetworkSpec,
     pub(super) created_at_ms: u64,
 }
@@ -53,14 +51,14 @@ impl Known {
 }
 
 /// What the packet filter has to know of a network's bridge.
-pub(super) fn filter_rules(spec: &NetworkSpec) -> Result<BridgeRules, NetworkError> {
+pub(crate) fn filter_rules(spec: &NetworkSpec) -> Result<BridgeRules, NetworkError> {
     let Options { masquerade, isolated, .. } = Options::parse(spec)?;
     let subnets = spec.pools.iter().map(|pool| pool.subnet).collect();
     Ok(BridgeRules { subnets, internal: spec.internal, masquerade: masquerade && !spec.internal, isolated })
 }
 
 /// The name of the interface that a network is to have on the host.
-pub(super) fn interface(id: &str, spec: &NetworkSpec) -> Result<Option<String>, NetworkError> {
+pub(crate) fn interface(id: &str, spec: &NetworkSpec) -> Result<Option<String>, NetworkError> {
     let options = Options::parse(spec)?;
     let named = match spec.driver {
         Driver::Bridge => options.bridge,

@@ -15,7 +15,7 @@ const WRITE_AHEAD: u32 = 64;
 
 /// The leased addresses of one subnet, by name of the host end.
 #[derive(Debug)]
-pub(super) struct Leases {
+pub(crate) struct Leases {
     subnet: Subnet,
     cursor_file: PathBuf,
     next: u32,

@@ -31,27 +31,23 @@
 //! follows from the id and from the kernel's own tables, so there is no record that could disagree with them.
 #![forbid(unsafe_code)]
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    path::PathBuf,
-    sync::{Arc, Weak},
-};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
 
 use ipnet::Ipv6Net;
 use parking_lot::{Mutex, MutexGuard};
 
-use self::{
-    home::{choose_subnet, rules, set_up_bridge},
-    lease::Leases,
-    link::Links,
-    name::{check_bridge, check_id, host_end},
-    overlay::Overlay,
-    pool::Pool,
-    reaper::{Plug, Reaper},
-    watcher::Watcher,
-    wiring::Wire,
-};
+use self::home::{choose_subnet, rules, set_up_bridge};
+use self::lease::Leases;
+use self::link::Links;
+use self::name::{check_bridge, check_id, host_end};
+use self::overlay::Overlay;
+use self::pool::Pool;
+use self::reaper::{Plug, Reaper};
+use self::watcher::Watcher;
+use self::wiring::Wire;
 
 mod addresses;
 mod bridge;
@@ -72,6 +68,7 @@ mod join;
 pub mod known;
 mod lease;
 mod link;
+pub mod loopback;
 mod macvlan;
 mod member;
 mod name;
@@ -94,12 +91,13 @@ mod sweep;
 mod sysctl;
 pub mod tunnel;
 mod uplink;
+mod vxlan;
 mod watcher;
 mod wiring;
 
+pub use self::networks::AddressRequest;
 pub use endpoint::Endpoint;
 pub use error::NetworkError;
-pub use member::AddressRequest;
 pub use netns::SETTINGS;
 pub use nft::{BridgeRules, Inbound, OverlayRules, Sender, UnderlayRules, inbound};
 pub use pool::PoolConfig;

@@ -1,39 +1,36 @@
 //! The host side: the bridge, the host ends of containers' pairs, and their removal in batches. Speaks rtnetlink in
 //! the network namespace of the thread that opened it.
 
-use std::{
-    future::Future,
-    io,
-    net::{IpAddr, Ipv4Addr},
-    os::fd::{AsRawFd, BorrowedFd},
-    time::Instant,
-};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::time::Instant;
 
 use futures::{StreamExt, TryStreamExt, future};
-use rtnetlink::{
-    Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth,
-    packet_route::{
-        address::AddressAttribute,
-        link::{InfoData, InfoKind, InfoPortKind, InfoVeth, LinkAttribute, LinkInfo, LinkMessage},
-    },
+use ipnet::IpNet;
+use rtnetlink::packet_route::address::AddressAttribute;
+use rtnetlink::packet_route::link::{
+    InfoData, InfoKind, InfoPortKind, InfoVeth, LinkAttribute, LinkInfo, LinkMessage,
 };
+use rtnetlink::{Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth};
 
-use super::{
-    connection::Connection,
-    error::NetworkError,
-    subnet::{Subnet, address_of_host_mac, container_mac, host_mac},
-    uplink::Uplink,
-};
+use super::connection::Connection;
+use super::error::NetworkError;
+use super::subnet::{Subnet, address_of_host_mac, container_mac, host_mac};
+use crate::connection::{is_gone, request};
+
+/// What was found last, and when.
+pub(super) type Uplink = tokio::sync::Mutex<Option<(Instant, Option<u32>)>>;
 
 /// The interface group of links that are about to be deleted. Deleting a group waits for the kernel's readers
 /// once, not once per link; only links that are condemned anyway are ever put in it.
 const CONDEMNED: u32 = 0x5244_5354;
 /// What the host end of every pair of ours is called, before the first twelve characters of the id.
-pub(super) const HOST_PREFIX: &str = "rs";
+pub(crate) const HOST_PREFIX: &str = "rs";
 
 /// A pair as it is to be: the host end up and on a bridge, the other in a container.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Pair<'a> {
+pub(crate) struct Pair<'a> {
     /// Name of the host end.
     pub(super) name: &'a str,
     /// Index of the bridge.
@@ -50,21 +47,6 @@ pub(super) struct Pair<'a> {
     pub(super) group: Option<u32>,
 }
 
-/// Runs a request and names what it was for when it fails.
-pub(super) async fn request<T>(
-    action: impl FnOnce() -> String,
-    request: impl Future<Output = Result<T, rtnetlink::Error>>,
-) -> Result<T, NetworkError> {
-    request.await.map_err(|error| NetworkError::Link { action: action(), source: to_io(error) })
-}
-
-fn to_io(error: rtnetlink::Error) -> io::Error {
-    match error {
-        rtnetlink::Error::NetlinkError(message) => message.to_io(),
-        other => io::Error::other(other),
-    }
-}
-
 /// Success when the kernel says that the object is not there.
 fn gone_is_fine(result: Result<(), NetworkError>) -> Result<(), NetworkError> {
     match result {
@@ -73,20 +55,13 @@ fn gone_is_fine(result: Result<(), NetworkError>) -> Result<(), NetworkError> {
     }
 }
 
-pub(super) fn is_gone(error: &io::Error) -> bool {
-    let code = error.raw_os_error();
-    [rustix::io::Errno::NODEV, rustix::io::Errno::NOENT]
-        .iter()
-        .any(|errno| code == Some(errno.raw_os_error()))
-}
-
 /// The links of the host.
 #[derive(Debug)]
-pub(super) struct Links {
+pub(crate) struct Links {
     connection: Connection,
     /// Held while a table is listed: the kernel lists one at a time for each socket. What was found last, and since when
     /// it was looked for, is for those who waited.
-    pub(super) routed: tokio::sync::Mutex<Option<(Instant, Vec<crate::bridge::HostRoute>)>>,
+    pub(super) routed: tokio::sync::Mutex<Option<(Instant, Vec<HostRoute>)>>,
     pub(super) uplink: Uplink,
 }
 
@@ -332,4 +307,10 @@ fn host_end(link: &LinkMessage) -> Option<HostEnd> {
         _ => None,
     })?;
     Some(HostEnd { name, address, bridge })
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct HostRoute {
+    pub(crate) destination: IpNet,
+    pub(crate) is_overlay: bool,
 }

@@ -8,7 +8,8 @@ use rtnetlink::{LinkBridge, LinkMacVlan, LinkVlan};
 
 use super::error::NetworkError;
 use super::interface::Interface;
-use super::link::{Links, request};
+use super::link::Links;
+use crate::connection::request;
 
 impl Links {
     /// Makes the interface that others are to be on, if it is not there: `eth0.50` is VLAN 50 of `eth0`, and one

@@ -2,7 +2,6 @@
 //! knows none.
 
 use std::net::IpAddr;
-use std::sync::OnceLock;
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -10,28 +9,10 @@ use super::entry::Entry;
 use super::error::NetworkError;
 use super::networks::Networks;
 use super::spec::EndpointSpec;
+use crate::networks::AddressRequest;
 
 /// Containers that may wait for an address; others wait to ask.
 const WAITING: usize = 64;
-
-/// A container that is about to be on a network of the cluster.
-#[derive(Debug)]
-pub struct AddressRequest {
-    /// Its id.
-    pub container: String,
-    /// The network's.
-    pub network: String,
-    /// Those it is to have: of a task, given by the cluster already; of others, as somebody wishes.
-    pub addresses: Vec<IpAddr>,
-    /// Its further names there.
-    pub aliases: Vec<String>,
-    /// Takes the addresses that it gets, or in words why it gets none.
-    pub answer: oneshot::Sender<Result<Vec<IpAddr>, String>>,
-}
-
-/// Who is asked, once somebody answers.
-#[derive(Debug, Default)]
-pub(super) struct Answerer(OnceLock<mpsc::Sender<AddressRequest>>);
 
 impl Networks {
     /// From now on requests come here. The first caller gets them all.

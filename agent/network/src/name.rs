@@ -3,17 +3,17 @@
 use super::{error::NetworkError, link::HOST_PREFIX};
 
 /// Name of the host end of a container's pair: the kernel allows 15 bytes.
-pub(super) fn host_end(id: &str) -> String {
+pub(crate) fn host_end(id: &str) -> String {
     HOST_PREFIX.chars().chain(id.chars().take(12)).collect()
 }
 
-pub(super) fn check_id(id: &str) -> Result<(), NetworkError> {
+pub(crate) fn check_id(id: &str) -> Result<(), NetworkError> {
     let usable = (12..=64).contains(&id.len())
         && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     if usable { Ok(()) } else { Err(NetworkError::BadId { id: id.to_owned() }) }
 }
 
-pub(super) fn check_bridge(name: &str) -> Result<(), NetworkError> {
+pub(crate) fn check_bridge(name: &str) -> Result<(), NetworkError> {
     let usable = (1..=15).contains(&name.len())
         && name != "."
         && name != ".."

@@ -50,7 +50,7 @@ const TRUSTING: [(&str, &str); 2] = [("accept_dad", "0"), ("accept_ra", "0")];
 
 /// A container's namespace seen from inside.
 #[derive(Debug)]
-pub(super) struct Netns {
+pub(crate) struct Netns {
     file: File,
     pub(super) inside: RouteSocket,
 }
@@ -115,7 +115,7 @@ impl Netns {
 }
 
 /// Keeps a namespace that somebody else made, as [`Netns::ensure`] does one of its own.
-pub(super) async fn keep(path: &Path, namespace: OwnedFd, ipv6: bool) -> Result<(), NetworkError> {
+pub(crate) async fn keep(path: &Path, namespace: OwnedFd, ipv6: bool) -> Result<(), NetworkError> {
     let path = path.to_owned();
     on_thread(move || make(&path, Some(namespace), ipv6).map(drop)).await
 }
@@ -124,7 +124,7 @@ pub(super) async fn keep(path: &Path, namespace: OwnedFd, ipv6: bool) -> Result<
 ///
 /// The kernel refuses to remove the file while another program has a recursive bind mount of a directory above it, as
 /// `docker cp` and chroots make. The empty file then stays, for the container's next start or the agent's next sweep.
-pub(super) fn remove(path: &Path) -> Result<(), NetworkError> {
+pub(crate) fn remove(path: &Path) -> Result<(), NetworkError> {
     let failed = |action| {
         let path = path.to_owned();
         move |source| NetworkError::File { action, path, source }
@@ -142,7 +142,7 @@ pub(super) fn remove(path: &Path) -> Result<(), NetworkError> {
 }
 
 /// Whether a network namespace is bound to this file.
-pub(super) fn is_namespace(path: &Path) -> bool {
+pub(crate) fn is_namespace(path: &Path) -> bool {
     statfs(path).is_ok_and(|found| i128::from(found.f_type) == i128::from(NSFS_MAGIC))
 }
 
@@ -210,7 +210,7 @@ fn open(path: &Path) -> Result<File, NetworkError> {
 }
 
 /// Runs the work on a new thread, which may change namespaces as it likes and wait for the kernel's link lock.
-pub(super) async fn on_thread<T: Send + 'static>(
+pub(crate) async fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, NetworkError> + Send + 'static,
 ) -> Result<T, NetworkError> {
     let (sender, receiver) = tokio::sync::oneshot::channel();

@@ -14,28 +14,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use agent_base::problems;
+use agent_base::counted::{Counted, Guard};
+use agent_base::events::{Events, Subject};
+use agent_base::{new_id, now_ms, problems};
+use agent_records::{Durability, Table};
 use ipnet::{IpNet, Ipv6Net};
+use tokio::sync::{mpsc, oneshot};
 
 use super::bridge::Bridge;
 use super::disposal::Disposal;
 use super::entry::Entry;
 use super::error::NetworkError;
 use super::interface::{Interface, Notes};
-use super::join::Held;
-use super::known::{Known, PREFIX, Record, filter_rules, interface};
-use super::member::Answerer;
+use super::known::{Known, Record, filter_rules, interface};
 use super::range::{first_host, own_ipv6};
 use super::spec::{AddressPool, Driver, NetworkSpec};
-use super::{Network, rules, subnet::container_mac};
+use super::subnet::container_mac;
+use super::{Network, rules};
+use crate::addresses::Lease;
 use crate::dns::{Directory, Zone};
-use agent_base::counted::{Counted, Guard};
-use agent_base::events::{Events, Subject};
-use agent_base::new_id;
-use agent_base::now_ms;
-use agent_records::{Durability, Table};
+use crate::options::PREFIX;
 
 /// The networks of a host. Clones share everything.
 #[derive(Debug, Clone)]
@@ -480,4 +480,30 @@ fn bridge_mac(addresses: &[(IpAddr, u8)], id: &str) -> [u8; 6] {
     // Without one: digits of the id, which nobody else has either.
     let digits = || u32::from_str_radix(id.get(..8).unwrap_or_default(), 16).unwrap_or_default();
     container_mac(ipv4.unwrap_or_else(|| digits().into()))
+}
+
+/// An interface with what it has of its network.
+#[derive(Debug)]
+pub(crate) struct Held {
+    pub(super) interface: Interface,
+    pub(super) leases: Vec<Lease>,
+}
+
+/// Who is asked, once somebody answers.
+#[derive(Debug, Default)]
+pub(super) struct Answerer(pub(crate) OnceLock<mpsc::Sender<AddressRequest>>);
+
+/// A container that is about to be on a network of the cluster.
+#[derive(Debug)]
+pub struct AddressRequest {
+    /// Its id.
+    pub container: String,
+    /// The network's.
+    pub network: String,
+    /// Those it is to have: of a task, given by the cluster already; of others, as somebody wishes.
+    pub addresses: Vec<IpAddr>,
+    /// Its further names there.
+    pub aliases: Vec<String>,
+    /// Takes the addresses that it gets, or in words why it gets none.
+    pub answer: oneshot::Sender<Result<Vec<IpAddr>, String>>,
 }

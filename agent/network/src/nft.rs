@@ -9,43 +9,42 @@
 //! Other tables on the host are left alone, but for those that would refuse everything of containers (`firewall`): in
 //! nftables a packet must pass every table.
 
-use std::{collections::BTreeSet, io, net::IpAddr};
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use self::{
-    attribute::Attributes,
-    batch::Sees,
-    entry::Key,
-    set::Set,
-    socket::Socket,
-    state::{Change, State},
-    turns::Turns,
-};
-use super::{
-    error::NetworkError,
-    port::{HostPorts, Targets},
-    sysctl,
-};
+use self::attribute::Attributes;
+use self::batch::Sees;
+use self::entry::Key;
+use self::set::Set;
+use self::socket::Socket;
+use self::state::{Change, State};
+use self::turns::Turns;
+use super::error::NetworkError;
+use super::port::HostPorts;
+use super::sysctl;
+use crate::relay::Targets;
 
 mod asleep;
 mod attribute;
-mod base;
+pub(crate) mod base;
 mod batch;
 mod connections;
-mod entry;
-mod expression;
+pub(crate) mod entry;
+pub(crate) mod expression;
 mod firewall;
 mod networks;
 mod overlay;
 mod published;
-mod set;
+pub(crate) mod set;
 mod socket;
 mod spoof;
-mod state;
+pub(crate) mod state;
 mod track;
 mod turns;
-mod underlay;
+pub(crate) mod underlay;
 mod unfiltered;
 
 pub use connections::{Inbound, inbound};
@@ -68,7 +67,7 @@ const ELEMENTS: u16 = 3;
 
 /// The table of one agent, in the network namespace of the thread that opened it.
 #[derive(Debug)]
-pub(super) struct Filter {
+pub(crate) struct Filter {
     socket: Socket,
     sees: Sees,
     table: String,

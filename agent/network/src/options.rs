@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use super::check_bridge;
 use super::error::NetworkError;
+use super::link::HOST_PREFIX;
 use super::spec::{Driver, NetworkSpec};
-use super::{check_bridge, known::PREFIX, link::HOST_PREFIX};
+
+/// What interfaces of networks are called, before the first twelve digits of the id.
+pub(crate) const PREFIX: &str = "rn-";
 
 const MTU: &str = "com.docker.network.driver.mtu";
 const NAME: &str = "com.docker.network.bridge.name";
@@ -18,7 +22,7 @@ const MIN_MTU: [u32; 2] = [68, 1280];
 
 /// What a network's options say.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Options {
+pub(crate) struct Options {
     /// Largest packet, in bytes; the kernel's choice when `None`.
     pub(super) mtu: Option<u32>,
     /// Name of the bridge's interface; made from the id when `None`.

@@ -20,18 +20,23 @@
 //!
 //! Deliberately absent: who gets which address (the controller knows), the packet filter, names.
 
-use std::{collections::BTreeMap, net::IpAddr, os::fd::BorrowedFd, sync::Arc};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::os::fd::BorrowedFd;
+use std::sync::Arc;
 
 use tokio::sync::{Mutex, watch};
 
-use self::{prober::Prober, reset::Resetter, state::State, watcher::Watcher};
-use super::{
-    error::NetworkError,
-    netns::{Netns, on_thread},
-};
+use self::prober::Prober;
+use self::reset::Resetter;
+use self::state::State;
+use self::watcher::Watcher;
+use super::error::NetworkError;
+use super::netns::{Netns, on_thread};
 
 mod device;
 mod entry;
+mod filter;
 mod kernel;
 mod message;
 mod paths;
@@ -45,11 +50,9 @@ mod wanted;
 mod watcher;
 mod wireguard;
 
-pub(crate) use device::{PLAIN, PLAIN_VNI, TUNNELLED, TUNNELLED_VNI};
 pub(crate) use entry::own_addresses;
 pub(crate) use message::OURS;
 pub(crate) use reset::packet::checksum;
-pub(crate) use underlay::INNER;
 
 pub use entry::{node_address, node_mac, return_mark};
 pub use paths::{Path, PathState, PathStatus};

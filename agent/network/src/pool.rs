@@ -41,7 +41,7 @@ pub struct PoolConfig {
 }
 
 #[derive(Debug)]
-pub(super) struct Pool {
+pub(crate) struct Pool {
     config: PoolConfig,
     stock: Mutex<Stock>,
     wanted: Arc<Notify>,
@@ -173,7 +173,7 @@ impl Network {
 }
 
 /// Keeps the stock, for as long as the network is open.
-pub(super) async fn keep(network: Weak<Inner>) {
+pub(crate) async fn keep(network: Weak<Inner>) {
     loop {
         let Some(inner) = network.upgrade() else { return };
         let network = Network { inner };
@@ -203,7 +203,7 @@ pub(super) async fn keep(network: Weak<Inner>) {
 }
 
 /// A socket to ask for the index of an interface.
-pub(super) fn probe() -> Result<OwnedFd, NetworkError> {
+pub(crate) fn probe() -> Result<OwnedFd, NetworkError> {
     socket_with(AddressFamily::INET, SocketType::DGRAM, SocketFlags::CLOEXEC, None)
         .map_err(|errno| NetworkError::Link { action: "open a socket".to_owned(), source: errno.into() })
 }

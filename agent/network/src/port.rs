@@ -4,25 +4,23 @@
 //! packet, so the socket carries no traffic; it only makes `bind` fail for everybody else, as a proxy would. The exception is
 //! `[::1]`, see `relay`, a laptop's virtual machine and a rootless agent, see [`Held::listen`].
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    os::fd::OwnedFd,
-};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::fd::OwnedFd;
 
-pub use container_spec::port::{HostPorts, Protocol};
 use ipnet::IpNet;
-use rustix::{
-    io::Errno,
-    net::{AddressFamily, Shutdown, SocketFlags, SocketType, bind, ipproto, shutdown, socket_with, sockopt},
+use rustix::io::Errno;
+use rustix::net::{
+    AddressFamily, Shutdown, SocketFlags, SocketType, bind, ipproto, shutdown, socket_with, sockopt,
 };
 
 use self::sockets::{Socket, sockets};
-use super::{
-    error::NetworkError,
-    host_network,
-    relay::{Relay, Side},
-};
+use super::error::NetworkError;
+use super::host_network;
+use super::relay::{Relay, Side};
+use crate::relay::Targets;
+
+pub use container_spec::port::{HostPorts, Protocol};
 
 mod released;
 pub(crate) mod sockets;
@@ -50,11 +48,8 @@ impl PublishedPort {
     }
 }
 
-/// Address and first port of each container that answers.
-pub(super) type Targets = BTreeSet<(IpAddr, u16)>;
-
 /// The targets of each port; those of entries for the same ports are merged.
-pub(super) fn merge(ports: Vec<PublishedPort>) -> BTreeMap<HostPorts, Targets> {
+pub(crate) fn merge(ports: Vec<PublishedPort>) -> BTreeMap<HostPorts, Targets> {
     let mut merged: BTreeMap<_, Targets> = BTreeMap::new();
     for port in ports {
         merged.entry(port.host_ports()).or_default().extend(port.targets);
@@ -64,7 +59,7 @@ pub(super) fn merge(ports: Vec<PublishedPort>) -> BTreeMap<HostPorts, Targets> {
 
 /// Sockets that hold ports. Dropping it gives them back.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(crate) struct Held {
     sockets: Vec<OwnedFd>,
     relays: Vec<Relay>,
     /// What the sockets hold, once they are complete.
@@ -115,13 +110,13 @@ const MAX_HELD_PORTS: u16 = 256;
 const BACKLOG: i32 = 128;
 
 /// The port of names, which the engine itself answers on this host's addresses on networks of containers.
-pub(super) const NAMES: u16 = 53;
+pub(crate) const NAMES: u16 = 53;
 
 /// Binds the ports without listening. Our own name server, on addresses in `own`, keeps nobody from having the others.
 ///
 /// # Errors
 /// [`NetworkError::PortInUse`] when any other socket has one of them, [`NetworkError::PortHold`] for anything else.
-pub(super) fn hold(ports: HostPorts, own: &[IpNet]) -> Result<Held, NetworkError> {
+pub(crate) fn hold(ports: HostPorts, own: &[IpNet]) -> Result<Held, NetworkError> {
     if !host_network::has_left() {
         return hold_here(ports, own);
     }

@@ -4,17 +4,17 @@
 //! Everything is set, not added: a call makes the kernel as it says, in one transaction of what differs. What no call
 //! has named since the agent started stays as the agent before left it.
 
-use std::collections::BTreeSet;
-use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use agent_base::problems;
 use ipnet::IpNet;
 
-use super::{
-    error::NetworkError,
-    nft::{BridgeRules, Filter, OverlayRules, Sender, UnderlayRules, stale},
-    port::{Held, HostPorts, PublishedPort, Targets, hold, merge},
-};
+use super::error::NetworkError;
+use super::nft::{BridgeRules, Filter, OverlayRules, Sender, UnderlayRules, stale};
+use super::port::{Held, HostPorts, PublishedPort, hold, merge};
+use crate::relay::Targets;
 
 /// How interfaces of ours begin: bridges that people made, and the host ends of tasks.
 const OTHER_BRIDGES: &str = "rn-*";

@@ -14,13 +14,13 @@ const POOLS: [(Ipv4Net, u8); 2] = [
 const DOCKER: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(172, 16, 0, 0), 15);
 
 /// A range of IPv4 that overlaps none of those `taken`; `None` when all are.
-pub(super) fn free_ipv4(taken: &[IpNet]) -> Option<IpNet> {
+pub(crate) fn free_ipv4(taken: &[IpNet]) -> Option<IpNet> {
     let taken: Vec<IpNet> = taken.iter().copied().chain([DOCKER.into()]).collect();
     POOLS.iter().find_map(|(pool, prefix)| first_free((*pool).into(), *prefix, &taken))
 }
 
 /// As [`free_ipv4`], of the host's own range of private addresses (RFC 4193).
-pub(super) fn free_ipv6(own: Ipv6Net, taken: &[IpNet]) -> Option<IpNet> {
+pub(crate) fn free_ipv6(own: Ipv6Net, taken: &[IpNet]) -> Option<IpNet> {
     first_free(own.into(), 64, taken)
 }
 
@@ -36,12 +36,12 @@ pub fn own_ipv6(instance: &str) -> Ipv6Net {
 }
 
 /// First and last address, as numbers.
-pub(super) fn bounds(net: IpNet) -> (u128, u128) {
+pub(crate) fn bounds(net: IpNet) -> (u128, u128) {
     (number(net.network()), number(net.broadcast()))
 }
 
 /// An address as a number.
-pub(super) fn number(address: IpAddr) -> u128 {
+pub(crate) fn number(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => u32::from(address).into(),
         IpAddr::V6(address) => address.into(),
@@ -49,7 +49,7 @@ pub(super) fn number(address: IpAddr) -> u128 {
 }
 
 /// The address of this family with that number.
-pub(super) fn address(number: u128, ipv6: bool) -> IpAddr {
+pub(crate) fn address(number: u128, ipv6: bool) -> IpAddr {
     match u32::try_from(number) {
         Ok(number) if !ipv6 => Ipv4Addr::from(number).into(),
         _ => Ipv6Addr::from(number).into(),
@@ -57,12 +57,12 @@ pub(super) fn address(number: u128, ipv6: bool) -> IpAddr {
 }
 
 /// The first address of a range that a host can have.
-pub(super) fn first_host(net: IpNet) -> IpAddr {
+pub(crate) fn first_host(net: IpNet) -> IpAddr {
     address(bounds(net).0 + 1, matches!(net, IpNet::V6(_)))
 }
 
 /// Whether two ranges have an address in common.
-pub(super) fn overlap(one: IpNet, other: IpNet) -> bool {
+pub(crate) fn overlap(one: IpNet, other: IpNet) -> bool {
     one.contains(&other) || other.contains(&one)
 }
 

@@ -25,7 +25,7 @@ const GATHER: Duration = Duration::from_millis(250);
 
 /// What one container has of the network, or a network of the host.
 #[derive(Debug, Default)]
-pub(super) struct Plug {
+pub(crate) struct Plug {
     /// Interfaces of the host that are there: host ends of pairs, or a bridge.
     pub(super) links: Vec<String>,
     /// The file that keeps its namespace, if that is to go too.
@@ -56,7 +56,7 @@ struct Failure(Arc<NetworkError>);
 
 /// Handle to the deleting task, which ends with the last handle.
 #[derive(Debug)]
-pub(super) struct Reaper {
+pub(crate) struct Reaper {
     queue: mpsc::Sender<Request>,
 }
 

@@ -5,25 +5,25 @@
 
 mod datagrams;
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    os::fd::OwnedFd,
-    sync::Arc,
-    time::Duration,
-};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
 
 use agent_base::problems;
 use parking_lot::Mutex;
 use rustix::net::{AddressFamily, Shutdown, SocketFlags, SocketType, shutdown, socket_with, sockopt};
-use tokio::{
-    io::copy_bidirectional,
-    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
-    sync::Semaphore,
-    task::{AbortHandle, JoinSet},
-    time::{sleep, timeout},
-};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
 
-use super::{guard, host_network, port::Targets};
+use super::{guard, host_network};
+
+/// Address and first port of each container that answers.
+pub(crate) type Targets = BTreeSet<(IpAddr, u16)>;
 
 /// Connections at once, of all ports; others wait. For each [`Side`], so that clients cannot cut the agent off.
 static PLACES: [Semaphore; 2] = [const { Semaphore::const_new(1024) }; 2];
@@ -36,7 +36,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(6);
 
 /// Whose network the targets of a relay are in. With root both are the same.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Side {
+pub(crate) enum Side {
     Agent,
     Host,
 }
@@ -72,7 +72,7 @@ impl Destinations {
 
 /// One port.
 #[derive(Debug)]
-pub(super) struct Relay {
+pub(crate) struct Relay {
     /// Until it is served.
     waiting: Option<OwnedFd>,
     /// Afterwards, shared with the task.

@@ -26,13 +26,13 @@ const ANSWER: usize = 8192;
 
 /// A socket in the namespace of the thread that opened it.
 #[derive(Debug)]
-pub(super) struct RouteSocket(OwnedFd);
+pub(crate) struct RouteSocket(OwnedFd);
 
 /// What is to be done, and what it is called when it fails.
 pub(super) struct Step(pub(super) &'static str, pub(super) RouteNetlinkMessage);
 
 /// The interface is to be up.
-pub(super) fn up(name: &str) -> Step {
+pub(crate) fn up(name: &str) -> Step {
     Step(
         "bring a container's interface up",
         RouteNetlinkMessage::SetLink(LinkUnspec::new_with_name(name).up().build()),
@@ -40,7 +40,7 @@ pub(super) fn up(name: &str) -> Step {
 }
 
 /// The interface with this index is to have this address.
-pub(super) fn address(index: u32, address: IpAddr, prefix: u8) -> Step {
+pub(crate) fn address(index: u32, address: IpAddr, prefix: u8) -> Step {
     let mut message = match address {
         IpAddr::V4(address) => {
             AddressMessageBuilder::<std::net::Ipv4Addr>::new().index(index).address(address, prefix).build()
@@ -55,14 +55,14 @@ pub(super) fn address(index: u32, address: IpAddr, prefix: u8) -> Step {
 
 /// Makes a new IPv6 address usable at once. Otherwise it is tentative until a worker of the kernel has run, even with
 /// `accept_dad` off: `bind` fails meanwhile, and a connection gets another source address and keeps it.
-pub(super) fn skip_duplicate_detection(message: &mut AddressMessage) {
+pub(crate) fn skip_duplicate_detection(message: &mut AddressMessage) {
     if message.header.family == rtnetlink::packet_route::AddressFamily::Inet6 {
         message.header.flags |= AddressHeaderFlags::Nodad;
     }
 }
 
 /// This gateway is to be the way to everything else.
-pub(super) fn way_out(gateway: IpAddr) -> Step {
+pub(crate) fn way_out(gateway: IpAddr) -> Step {
     let message = match gateway {
         IpAddr::V4(gateway) => RouteMessageBuilder::<std::net::Ipv4Addr>::new().gateway(gateway).build(),
         IpAddr::V6(gateway) => RouteMessageBuilder::<std::net::Ipv6Addr>::new().gateway(gateway).build(),

@@ -17,7 +17,7 @@ const MAX_NAME: usize = 200;
 ///
 /// # Errors
 /// [`NetworkError::Rule`] with the rule that is broken.
-pub(super) fn complete(mut spec: NetworkSpec) -> Result<NetworkSpec, NetworkError> {
+pub(crate) fn complete(mut spec: NetworkSpec) -> Result<NetworkSpec, NetworkError> {
     check_name(&spec.name)?;
     let refused = |rule: String| Err(NetworkError::Rule { name: spec.name.clone(), rule });
     match spec.driver {
@@ -59,7 +59,7 @@ pub(super) fn complete(mut spec: NetworkSpec) -> Result<NetworkSpec, NetworkErro
 ///
 /// # Errors
 /// A range that another network has, or none is free.
-pub(super) fn choose_ranges(
+pub(crate) fn choose_ranges(
     spec: &mut NetworkSpec,
     networks: &[(String, IpNet)],
     host: &[IpNet],
@@ -102,7 +102,7 @@ fn reached_elsewhere(spec: &NetworkSpec, host: &[IpNet]) -> Vec<(IpNet, IpNet)> 
 }
 
 /// The same, in words.
-pub(super) fn overlaps(spec: &NetworkSpec, host: &[IpNet]) -> impl Iterator<Item = String> {
+pub(crate) fn overlaps(spec: &NetworkSpec, host: &[IpNet]) -> impl Iterator<Item = String> {
     reached_elsewhere(spec, host).into_iter().map(|(range, there)| {
         format!(
             "network {}: its range {range} overlaps {there}, to which this host already has a route, so containers may not reach \
@@ -159,7 +159,7 @@ fn complete_pool(pool: &mut AddressPool) -> Result<(), String> {
 }
 
 /// Whether a host can have this address: in the subnet, and neither its first nor, in IPv4, its last one.
-pub(super) fn is_usable(subnet: IpNet, address: IpAddr) -> bool {
+pub(crate) fn is_usable(subnet: IpNet, address: IpAddr) -> bool {
     let is_broadcast = address.is_ipv4() && address == subnet.broadcast();
     subnet.contains(&address) && address != subnet.network() && !is_broadcast
 }

@@ -116,17 +116,17 @@ fn hardware_address(mark: [u8; 2], address: Ipv4Addr) -> [u8; 6] {
 }
 
 /// The hardware address of the interface that has this address (containers' `eth0`, and the bridge).
-pub(super) fn container_mac(address: Ipv4Addr) -> [u8; 6] {
+pub(crate) fn container_mac(address: Ipv4Addr) -> [u8; 6] {
     hardware_address(CONTAINER_MARK, address)
 }
 
 /// The hardware address of the host end of the pair whose container has this address.
-pub(super) fn host_mac(address: Ipv4Addr) -> [u8; 6] {
+pub(crate) fn host_mac(address: Ipv4Addr) -> [u8; 6] {
     hardware_address(HOST_MARK, address)
 }
 
 /// The container's address, read back from the hardware address of the host end of its pair.
-pub(super) fn address_of_host_mac(mac: &[u8]) -> Option<Ipv4Addr> {
+pub(crate) fn address_of_host_mac(mac: &[u8]) -> Option<Ipv4Addr> {
     let (mark, octets) = mac.split_first_chunk::<2>()?;
     let octets: [u8; 4] = octets.try_into().ok()?;
     (*mark == HOST_MARK).then(|| Ipv4Addr::from(octets))

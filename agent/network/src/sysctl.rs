@@ -11,7 +11,7 @@ use super::error::NetworkError;
 
 /// A procfs for setting up one container's namespace. The host's would cache each name once for every namespace, and
 /// search all of those at each lookup: with a thousand containers that takes milliseconds.
-pub(super) struct Private(OwnedFd);
+pub(crate) struct Private(OwnedFd);
 
 impl Private {
     pub(super) fn open() -> Result<Self, NetworkError> {
@@ -49,14 +49,14 @@ pub(super) fn set(name: &str, value: &str) -> Result<(), NetworkError> {
 }
 
 /// Writes a setting unless it has the value: some writes have side effects even then.
-pub(super) fn ensure(name: &str, value: &str) -> Result<(), NetworkError> {
+pub(crate) fn ensure(name: &str, value: &str) -> Result<(), NetworkError> {
     let current = std::fs::read_to_string(path(name));
     if current.is_ok_and(|current| current.trim() == value) { Ok(()) } else { set(name, value) }
 }
 
 /// Tracks half-closed connections for as long as open ones, instead of a minute: a connection to a service's virtual address
 /// breaks when its conntrack entry expires.
-pub(super) fn keep_half_closed_connections() -> Result<(), NetworkError> {
+pub(crate) fn keep_half_closed_connections() -> Result<(), NetworkError> {
     let path = path("net/netfilter/nf_conntrack_tcp_timeout_established");
     let seconds = std::fs::read_to_string(&path).map_err(|source| NetworkError::File {
         action: "read",
@@ -67,7 +67,7 @@ pub(super) fn keep_half_closed_connections() -> Result<(), NetworkError> {
 }
 
 /// Whether this host has bridges give their packets of IPv6 to the packet filter.
-pub(super) fn bridges_filter_ipv6() -> bool {
+pub(crate) fn bridges_filter_ipv6() -> bool {
     std::fs::read_to_string(path("net/bridge/bridge-nf-call-ip6tables")).is_ok_and(|text| text.trim() != "0")
 }
 
@@ -81,7 +81,7 @@ pub fn has_legacy_rules() -> bool {
 
 /// Makes this host forward IPv6. An interface that takes its own routes from what routers announce would stop taking them
 /// on a host that is a router itself, so those are told to go on.
-pub(super) fn forward_ipv6() -> Result<(), NetworkError> {
+pub(crate) fn forward_ipv6() -> Result<(), NetworkError> {
     const ALL: &str = "net/ipv6/conf/all/forwarding";
     let read = |name: &str| std::fs::read_to_string(path(name)).unwrap_or_default();
     if read(ALL).trim() == "1" {

@@ -1,19 +1,13 @@
 //! The host's way out, and how large its packets are. Containers' interfaces take no larger ones: those would have to be refused
 //! on the way by a message that many firewalls drop, and connections would hang.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    time::{Duration, Instant},
-};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::{Duration, Instant};
 
 use futures::TryStreamExt;
-use rtnetlink::{
-    Handle, RouteMessageBuilder,
-    packet_route::{
-        link::LinkAttribute,
-        route::{RouteAddress, RouteAttribute, RouteMessage, RouteMetric},
-    },
-};
+use rtnetlink::packet_route::link::LinkAttribute;
+use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteMetric};
+use rtnetlink::{Handle, RouteMessageBuilder};
 
 use super::link::Links;
 
@@ -24,9 +18,6 @@ const ANYWHERE: [IpAddr; 2] =
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// What an interface of a container can have. The loopback interface has more.
 const MAX_MTU: u32 = 65_535;
-
-/// What was found last, and when.
-pub(super) type Uplink = tokio::sync::Mutex<Option<(Instant, Option<u32>)>>;
 
 impl crate::Network {
     /// The MTU of containers on bridges that name none; `None` for a host without a default route.
@@ -90,7 +81,7 @@ async fn routes_towards(handle: &Handle, address: IpAddr) -> Option<Vec<RouteMes
 }
 
 /// The interface and the gateway of the default route, for IPv4 and then for IPv6.
-pub(super) async fn default_routes(handle: &Handle) -> Vec<(u32, Option<IpAddr>)> {
+pub(crate) async fn default_routes(handle: &Handle) -> Vec<(u32, Option<IpAddr>)> {
     let mut found = Vec::new();
     for address in ANYWHERE {
         let mut index = None;

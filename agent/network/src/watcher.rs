@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_secs(10);
 
 /// The listening task; ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct Watcher {
+pub(crate) struct Watcher {
     task: tokio::task::JoinHandle<()>,
 }
 

@@ -15,7 +15,7 @@ use super::{Network, NetworkError, host_end};
 
 /// One interface, and what it is to be connected to.
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(crate) struct Wire {
     pub(super) interface: Interface,
     pub(super) medium: Medium,
     /// That of the host's way out when `None`.
@@ -23,7 +23,7 @@ pub(super) struct Wire {
 }
 
 #[derive(Debug)]
-pub(super) enum Medium {
+pub(crate) enum Medium {
     /// A bridge by its index. An `isolated` port reaches no other isolated one.
     Bridge { index: u32, group: Option<u32>, isolated: bool },
     /// A network of the cluster.

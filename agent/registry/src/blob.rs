@@ -1,20 +1,15 @@
 //! Reading a blob. It is served only through a repository that has it, whatever else the content store holds.
 
-use std::ops::Range;
-
 use agent_image::content::Digest;
-use agent_image::{OpenLayer, PeerFault};
 use axum::body::Body;
-use axum::response::{IntoResponse as _, Response};
-use http::{Method, StatusCode, header};
+use axum::response::Response;
+use http::Method;
 use proto::v1::{LookupRequest, LookupResponse, PeerNode};
 
 use crate::cache;
-use crate::call::{Call, DIGEST};
+use crate::call::Call;
 use crate::error::{Code, Result};
-
-/// Bytes that are read at once.
-const PIECE: usize = 512 << 10;
+use crate::range::respond;
 
 pub(crate) async fn get(call: &Call, digest: &Digest) -> Result<Response> {
     let found = call.look_up(LookupRequest { blobs: vec![digest.to_string()], ..Default::default() }).await?;
@@ -58,43 +53,10 @@ pub(crate) fn sources<'a>(found: &'a LookupResponse, digest: &Digest) -> Vec<&'a
     holders.iter().chain(found.targets.iter().filter(|target| !holders.contains(target))).collect()
 }
 
-/// The response to GET or HEAD. Only the latter needs no `blob`.
-pub(crate) fn respond(call: &Call, digest: &Digest, size: u64, blob: Option<OpenLayer>) -> Result<Response> {
-    let asked = call.header(header::RANGE).and_then(|text| range(text, size));
-    if asked.as_ref().is_some_and(Range::is_empty) {
-        return Err(Code::RANGE_INVALID.error(format!("the range is not within the blob's {size} bytes")));
-    }
-    let Range { start, end } = asked.clone().unwrap_or(0..size);
-    let read = |(mut blob, left): (OpenLayer, u64)| async move {
-        let most = usize::try_from(left).unwrap_or(PIECE).min(PIECE);
-        let piece = if left == 0 { None } else { blob.read(most).await? };
-        Ok::<_, PeerFault>(piece.map(|piece| (piece.clone(), (blob, left - piece.len() as u64))))
-    };
-    let body =
-        blob.map(|blob| Body::from_stream(futures::stream::try_unfold((blob.at(start), end - start), read)));
-    let headers = [
-        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (header::CONTENT_LENGTH, (end - start).to_string()),
-        (header::ACCEPT_RANGES, "bytes".to_owned()),
-        (DIGEST, digest.to_string()),
-    ];
-    let status = if asked.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
-    let part = asked.map(|_| [(header::CONTENT_RANGE, format!("bytes {start}-{}/{size}", end - 1))]);
-    Ok((status, headers, part, body.unwrap_or_default()).into_response())
-}
-
-/// `None` for anything but one range of bytes, which gets the whole blob.
-fn range(text: &str, size: u64) -> Option<Range<u64>> {
-    Some(match text.strip_prefix("bytes=")?.split_once('-')? {
-        ("", length) => size.saturating_sub(length.parse().ok()?)..size,
-        (first, "") => first.parse().ok()?..size,
-        (first, last) => first.parse().ok()?..size.min(last.parse::<u64>().ok()?.saturating_add(1)),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::range::range;
 
     #[test]
     fn a_range_ends_with_the_blob() {

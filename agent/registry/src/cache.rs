@@ -17,7 +17,7 @@ pub(crate) async fn manifest(call: &Call, found: &LookupResponse, reference: &st
     }
     let cached = call.registry.images.cached_manifest(&upstream(found, reference)?).await;
     let cached = cached.map_err(|error| failed(&error, Code::MANIFEST_UNKNOWN))?;
-    Ok(crate::manifest::respond(&cached.digest.to_string(), &cached.media_type, cached.bytes))
+    Ok(crate::call::manifest_response(&cached.digest.to_string(), &cached.media_type, cached.bytes))
 }
 
 pub(crate) async fn blob(call: &Call, found: &LookupResponse, digest: &Digest) -> Result<Response> {
@@ -32,7 +32,7 @@ pub(crate) async fn blob(call: &Call, found: &LookupResponse, digest: &Digest) -
     } else {
         Some(images.cached_blob(&name).await.map_err(|error| failed(&error, Code::BLOB_UNKNOWN))?)
     };
-    crate::blob::respond(call, digest, size, blob)
+    crate::range::respond(call, digest, size, blob)
 }
 
 pub(crate) async fn referrers(call: &Call, found: &LookupResponse, subject: &Digest) -> Result<Response> {

@@ -9,6 +9,8 @@ use axum::extract::Query;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures::StreamExt as _;
 use http::request::{Builder, Parts};
 use http::{HeaderName, Method, Request, StatusCode, header};
 use proto::v1::{LookupRequest, LookupResponse, PeerNode};
@@ -170,4 +172,14 @@ fn password(authorization: &str) -> Option<String> {
     }
     let pair = String::from_utf8(STANDARD.decode(value).ok()?).ok()?;
     Some(pair.split_once(':')?.1.trim().to_owned())
+}
+
+pub(crate) fn manifest_response(digest: &str, media_type: &str, bytes: Bytes) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, media_type.to_owned()),
+        (header::CONTENT_LENGTH, bytes.len().to_string()),
+        (header::ETAG, format!("\"{digest}\"")),
+        (DIGEST, digest.to_owned()),
+    ];
+    (headers, bytes).into_response()
 }

@@ -17,9 +17,9 @@ use tracing::{debug, info, warn};
 use crate::call::{Call, answered};
 use crate::document::Document;
 use crate::error::{Code, Result};
+use crate::leases::GRACE;
 use crate::{Registry, manifest, replicate};
 
-pub(crate) const GRACE: Duration = Duration::from_secs(60);
 const SYNC_INTERVAL: Duration = Duration::from_secs(3);
 /// Between two checks that the files of all copies exist.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3600);

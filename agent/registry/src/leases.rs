@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 
 use crate::error::{Code, Result};
 
+pub(crate) const GRACE: Duration = Duration::from_secs(60);
+
 const LIFETIME: Duration = Duration::from_secs(3600);
 const MAX_LEASES: usize = 200_000;
 

@@ -21,9 +21,11 @@ mod error;
 mod leases;
 mod list;
 mod manifest;
+mod range;
 mod replicate;
 mod scrub;
 mod upload;
+mod writer;
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -14,10 +14,10 @@ use proto::v1::{
     StoredContent,
 };
 
-use crate::call::{Call, DIGEST, answered};
-use crate::copies::GRACE;
+use crate::call::{Call, answered, manifest_response};
 use crate::document::{Document, MAX_MANIFEST_BYTES};
 use crate::error::{Code, Result};
+use crate::leases::GRACE;
 use crate::{cache, replicate};
 
 /// A manifest that announces more is read only once its sender is known.
@@ -35,21 +35,11 @@ pub(crate) async fn get(call: &Call, reference: &str) -> Result<Response> {
     };
     let stored = found.manifests.first().ok_or_else(unknown)?;
     match read(call, stored).await {
-        Ok(bytes) => Ok(respond(&stored.digest, &stored.media_type, bytes)),
+        Ok(bytes) => Ok(manifest_response(&stored.digest, &stored.media_type, bytes)),
         // Pushing an image again repairs it.
         Err(_) if call.head.method == Method::HEAD && found.may_push => Err(unknown()),
         Err(error) => Err(error),
     }
-}
-
-pub(crate) fn respond(digest: &str, media_type: &str, bytes: Bytes) -> Response {
-    let headers = [
-        (header::CONTENT_TYPE, media_type.to_owned()),
-        (header::CONTENT_LENGTH, bytes.len().to_string()),
-        (header::ETAG, format!("\"{digest}\"")),
-        (DIGEST, digest.to_owned()),
-    ];
-    (headers, bytes).into_response()
 }
 
 /// From this node's disk, or from a holder.

@@ -15,7 +15,7 @@ use crate::blob;
 use crate::call::Call;
 use crate::document::Document;
 use crate::error::{Code, Result};
-use crate::upload::Writer;
+use crate::writer::Writer;
 
 const MAX_CONCURRENT_BLOBS: usize = 4;
 

@@ -1,8 +1,6 @@
 //! Uploads of blobs: whole, in chunks, or mounted from another repository. An upload's ID begins with its node's, so its
 //! requests may arrive at any router.
 
-mod writer;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,11 +13,10 @@ use http::{Method, StatusCode, header};
 use parking_lot::Mutex;
 use proto::v1::{LookupRequest, LookupResponse, RegistryAccess};
 
-pub(crate) use self::writer::Writer;
-use self::writer::{MAX_BLOB_BYTES, too_large, unknown};
 use crate::call::Call;
 use crate::error::{Code, Result};
 use crate::replicate;
+use crate::writer::{MAX_BLOB_BYTES, Writer, too_large, unknown};
 
 const MAX_UPLOADS: usize = 1024;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
 
-use crate::control::{self, Reply, Request};
+use crate::control::{self, Reply, Request, Status};
 use crate::{Config, Error, Load, Requests};
 
 /// Talks to the router of this host. Each call uses a connection of its own, and all but [`Client::wake_ups`] take at
@@ -14,32 +13,6 @@ use crate::{Config, Error, Load, Requests};
 #[derive(Clone, Debug)]
 pub struct Client {
     socket: PathBuf,
-}
-
-/// What a running router says about itself.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Status {
-    /// Its process ID.
-    pub pid: u32,
-    /// Identifies the file that it was started from.
-    pub executable: String,
-    /// Whether it has a configuration, from the agent or from the router that it replaced.
-    pub configured: bool,
-    /// The addresses that it listens on for HTTP, with the real port where 0 was asked for.
-    pub http: Vec<std::net::SocketAddr>,
-    /// The same for HTTPS.
-    pub https: Vec<std::net::SocketAddr>,
-    /// How many client connections are open.
-    pub connections: usize,
-}
-
-impl Status {
-    /// Whether the router runs the same executable as the caller. If not, start a new one: it takes over.
-    #[must_use]
-    pub fn is_current(&self) -> bool {
-        self.executable == control::executable()
-    }
 }
 
 impl Client {

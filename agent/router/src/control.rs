@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 
 use crate::listener::Port;
-use crate::{Config, Load, Requests, Status};
+use crate::{Config, Load, Requests};
 
 /// The largest message: room for about 10,000 certificates.
 const MAX_MESSAGE: u32 = 64 << 20;
@@ -133,4 +133,30 @@ pub(crate) async fn receive_sockets(stream: &UnixStream) -> io::Result<Vec<Owned
         Ok(sockets)
     };
     stream.async_io(Interest::READABLE, receive).await
+}
+
+/// What a running router says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// Its process ID.
+    pub pid: u32,
+    /// Identifies the file that it was started from.
+    pub executable: String,
+    /// Whether it has a configuration, from the agent or from the router that it replaced.
+    pub configured: bool,
+    /// The addresses that it listens on for HTTP, with the real port where 0 was asked for.
+    pub http: Vec<std::net::SocketAddr>,
+    /// The same for HTTPS.
+    pub https: Vec<std::net::SocketAddr>,
+    /// How many client connections are open.
+    pub connections: usize,
+}
+
+impl Status {
+    /// Whether the router runs the same executable as the caller. If not, start a new one: it takes over.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.executable == executable()
+    }
 }

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use http::{HeaderValue, StatusCode};
+
 /// An error of the router or of its [`Client`](crate::Client).
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -29,4 +31,26 @@ impl Error {
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         |cause| Self::Io { action: action.into(), cause }
     }
+}
+
+/// Why the router answers a request itself.
+pub(crate) enum Page {
+    Redirect(StatusCode, String),
+    BadRequest(&'static str),
+    /// With the value of `WWW-Authenticate`.
+    Unauthorized(HeaderValue),
+    Forbidden,
+    NoRoute,
+    SlowUpload,
+    TooLarge,
+    /// With the seconds to wait.
+    TooManyRequests(u64),
+    Unsupported(&'static str),
+    BackendFailed,
+    AuthFailed,
+    NoTask,
+    Maintenance,
+    InvalidRoute,
+    RouteChanged,
+    BackendSilent,
 }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use h2::{Reason, RecvStream, SendStream};
-use http::{HeaderMap, header};
+use http::{HeaderMap, HeaderName, header};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
 /// The next part of a body, or `None` at its end.
@@ -103,4 +103,19 @@ async fn copy<B: Body<Data = Bytes, Error = io::Error> + Unpin>(
             return Some(());
         }
     }
+}
+
+pub(crate) fn is_hop_by_hop(name: &HeaderName) -> bool {
+    matches!(
+        name.as_str(),
+        "connection"
+            | "keep-alive"
+            | "proxy-connection"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "te"
+            | "transfer-encoding"
+            | "upgrade"
+            | "http2-settings"
+    )
 }

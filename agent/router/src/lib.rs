@@ -11,22 +11,24 @@ mod client;
 mod clock;
 mod config;
 mod connection;
+mod connector;
 mod control;
 mod counter;
 mod error;
 mod inbound;
 mod listener;
 mod load;
-mod pool;
 mod process;
 mod proxy;
+mod serve;
+mod socket;
 mod stale;
 mod table;
 mod tls;
 mod traffic;
-mod workers;
 
-pub use client::{Client, Status};
+pub use self::control::Status;
+pub use client::Client;
 pub use config::{
     AccessLog, Backend, BackendTls, BasicAuth, Certificate, Config, ForwardAuth, Protocol, RateLimit,
     Redirect, Route, RouteTimeouts, Timeouts,

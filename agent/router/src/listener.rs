@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -15,8 +15,9 @@ use tokio::net::TcpListener as Socket;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::connection::{self, Accepted};
-use crate::workers::Workers;
+use crate::connection::workers::Workers;
+use crate::serve::{self, Accepted};
+use crate::socket::tune;
 
 /// The kernel lowers it to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
@@ -79,7 +80,7 @@ async fn accept(socket: &Socket, tls: bool, workers: &Arc<Workers>, drain: &Canc
                 let peer = peer.ip().to_canonical();
                 let drain = drain.child_token();
                 let accepted = Accepted { stream, peer, tls, slot, drain };
-                worker.runtime.spawn(connection::serve(accepted, workers.clone(), worker.pool.clone()));
+                worker.runtime.spawn(serve::serve(accepted, workers.clone(), worker.pool.clone()));
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
             Err(error) => {
@@ -115,12 +116,4 @@ pub(crate) fn bind(address: SocketAddr, open: OpenSocket) -> io::Result<TcpListe
     rustix::net::bind(&socket, &address)?;
     rustix::net::listen(&socket, BACKLOG)?;
     Ok(socket.into())
-}
-
-/// Sends small writes at once, and notices within two minutes that a silent peer is gone.
-pub(crate) fn tune(socket: &impl AsFd) -> io::Result<()> {
-    sockopt::set_tcp_nodelay(socket, true)?;
-    sockopt::set_socket_keepalive(socket, true)?;
-    sockopt::set_tcp_keepidle(socket, Duration::from_secs(60))?;
-    Ok(sockopt::set_tcp_keepintvl(socket, Duration::from_secs(6))?)
 }

@@ -18,11 +18,11 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinSet;
 
+use crate::connection::workers::Workers;
 use crate::control::{self, MAX_LISTENERS, Reply, Request};
 use crate::listener::{self, Listener, OpenSocket, Port};
 use crate::stale::Check;
 use crate::table::Table;
-use crate::workers::Workers;
 use crate::{Client, Config, Error, Requests, Status};
 
 /// How long requests in progress may take once the router is told to stop.

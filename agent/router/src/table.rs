@@ -5,6 +5,7 @@ mod auth;
 mod balance;
 mod hash;
 mod hosts;
+pub(crate) mod keys;
 pub(crate) mod path;
 mod rate;
 mod route;
@@ -17,19 +18,20 @@ use std::sync::atomic::AtomicBool;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
+use self::keys::Keys;
+use self::users::Hashing;
+use crate::access_log::Log;
+use crate::connector::Connectors;
+use crate::counter::Counter;
+use crate::load::Meters;
+use crate::traffic::Traffic;
+use crate::{Config, Timeouts};
+
 pub(crate) use self::addresses::Proxies;
 pub(crate) use self::auth::{BasicAuth, ForwardAuth};
 pub(crate) use self::balance::{Balancer, Task};
 pub(crate) use self::hosts::{Hosts, is_name};
 pub(crate) use self::route::{Closed, NO_LIMIT, Route};
-use self::users::Hashing;
-use crate::access_log::Log;
-use crate::counter::Counter;
-use crate::load::Meters;
-use crate::pool::Connectors;
-use crate::tls::Keys;
-use crate::traffic::Traffic;
-use crate::{Config, Timeouts};
 
 /// The table in effect. A request keeps the one that it started with.
 #[derive(Default)]

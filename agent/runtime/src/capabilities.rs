@@ -4,14 +4,11 @@
 //! callers may ask for anything, fills them ([`set_all`]).
 
 use std::collections::HashSet;
-use std::fmt;
-use std::io;
 use std::str::FromStr;
+use std::{fmt, io};
 
 use oci_spec::runtime::Capability;
 use rustix::thread::{CapabilitySet, CapabilitySets};
-
-use crate::plan::step::Capabilities;
 use serde::{Deserialize, Serialize};
 
 /// How many capabilities are known here. Their names are those of [`CapabilitySet`].
@@ -116,6 +113,21 @@ pub(crate) fn set_all(
         rustix::thread::configure_capability_in_ambient_set(bits(CapSet(1 << number)), true)?;
     }
     Ok(())
+}
+
+/// The five capability sets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Capabilities {
+    /// What can ever be had.
+    pub bounding: CapSet,
+    /// What is had.
+    pub permitted: CapSet,
+    /// What counts.
+    pub effective: CapSet,
+    /// What programs with file capabilities keep.
+    pub inheritable: CapSet,
+    /// What any program keeps.
+    pub ambient: CapSet,
 }
 
 #[cfg(test)]

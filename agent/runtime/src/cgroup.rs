@@ -29,18 +29,18 @@ use std::time::{Duration, Instant};
 use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::process::{Pid, PidfdFlags, Signal};
 
+use crate::plan::step::DeviceRule;
+use crate::sys::read_text;
+use layout::Hierarchy;
+use tracked::Tracked;
+
 pub use change::Change;
 pub use detail::{Detail, Transfer};
 pub use favor::Favor;
-pub(crate) use files::read_all as read_text;
-use layout::Hierarchy;
 pub use layout::Layout;
 pub use sample::Sample;
-use tracked::Tracked;
 pub use tracked::{kill_tracked, track_processes};
 pub use usage::{BlockIo, Usage};
-
-use crate::plan::step::DeviceRule;
 
 /// How long a removal waits for dying processes.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -29,13 +29,12 @@ mod output;
 mod server;
 mod start;
 mod stream;
-pub(crate) mod time;
 mod wire;
 
 pub use crate::log::MAX_PIECE;
+pub use crate::time::boot_ms;
 pub use exit::{Exit, LastRun};
 pub use protocol::{ContainerState, ContainerStatus, ExecStatus};
-pub use time::boot_ms;
 
 /// Runs the keeper until a client asks it to shut down. `arguments` are those
 /// after the word `keeper`: `--socket PATH --data DIR [--keep-mount PATH]...`.

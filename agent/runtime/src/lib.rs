@@ -17,10 +17,12 @@
 pub mod attest;
 pub mod capabilities;
 pub mod cgroup;
+pub(crate) mod channel;
 pub mod container;
 pub mod defaults;
 pub mod detached;
 mod execute;
+pub(crate) mod hook;
 pub mod keeper;
 pub mod log;
 pub mod oci;
@@ -31,8 +33,10 @@ pub mod quota;
 mod rootfs;
 pub mod rootless;
 pub mod sandbox;
+mod seal;
 pub mod seccomp;
 mod sys;
+pub(crate) mod time;
 pub mod trial;
 
 pub use sys::memory::share_arenas;

@@ -17,22 +17,20 @@ mod create;
 mod error;
 mod exec;
 mod features;
-pub(crate) mod hook;
 mod lifecycle;
 mod record;
-mod seal;
 mod update;
 mod words;
 
 use std::path::{Path, PathBuf};
 
+pub use crate::seal::sealed_again;
 pub use console::{Console, relay};
 pub use create::{Create, Created};
 pub use error::OciError;
 pub use exec::Exec;
 pub use features::features;
 pub use record::{Status, View};
-pub use seal::sealed_again;
 pub use words::{example, rfc3339, signal_number, wait_for};
 
 pub use oci_spec::runtime::{LinuxCpu, LinuxMemory, LinuxPids, LinuxResources, Process};

@@ -51,8 +51,8 @@ fn protect(score: i32) -> i32 {
 }
 
 fn own_score() -> i32 {
-    let text = rustix::fs::open(OWN_SCORE, OFlags::CLOEXEC, Mode::empty())
-        .map(|file| crate::cgroup::read_text(&file));
+    let text =
+        rustix::fs::open(OWN_SCORE, OFlags::CLOEXEC, Mode::empty()).map(|file| crate::sys::read_text(&file));
     text.ok().and_then(|text| text.ok()?.trim().parse().ok()).unwrap_or(0)
 }
 

@@ -6,7 +6,6 @@
 //!
 //! Deliberately absent: waiting for the process to end, its logs, its exit code. They are the keeper's.
 
-pub(crate) mod channel;
 pub(crate) mod clone;
 pub mod confine;
 mod exec;
@@ -14,7 +13,6 @@ mod hooked;
 mod init;
 mod init_loop;
 pub(crate) mod join;
-pub(crate) mod message;
 pub(crate) mod report;
 pub(crate) mod spawn;
 pub(crate) mod users;
@@ -28,13 +26,14 @@ use std::sync::Arc;
 use rustix::fs::{CWD, Mode, OFlags};
 
 use crate::cgroup::{Cgroup, CgroupError, Layout};
+use crate::channel::KeeperEnd;
 use crate::container::ContainerSpec;
 use crate::execute::host::Host;
 use crate::execute::{StepError, Timings};
 use crate::plan::step::HostStep;
 use crate::plan::{HostFacts, Namespaces, PlanError};
 use crate::seccomp::{FilterCache, ProfileError};
-use channel::KeeperEnd;
+
 pub use users::{UsersNetwork, network_of_users};
 
 /// What the keeper prepares once and uses for every container.
@@ -79,7 +78,7 @@ impl Staging {
         let ignored_signals =
             rustix::fs::openat(CWD, status, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
                 .map_err(io::Error::from)
-                .and_then(|file| crate::cgroup::read_text(&file))
+                .and_then(|file| crate::sys::read_text(&file))
                 .map(|text| crate::sys::signal::ignored(&text))
                 .map_err(|error| failed("read-status", status, error))?;
         Ok(Staging { layers, layout, filters: FilterCache::default(), ignored_signals })
@@ -163,7 +162,7 @@ impl Gate {
 
 /// The parent's last steps for the process `pid`, which waits at its gate.
 fn run_at_gate(steps: &[HostStep], pid: i32, cgroup: &Cgroup) -> Result<(), CreateError> {
-    let mut host = Host::new(cgroup, Path::new(""), 0);
+    let mut host = Host::new(cgroup, Path::new(""), 0, crate::process::users::with_maps);
     host.set_child(pid, false).map_err(|error| failed("find-child", format!("/proc/{pid}"), error))?;
     Ok(host.run(steps, &mut Timings::default())?)
 }

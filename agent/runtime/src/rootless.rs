@@ -13,7 +13,7 @@ pub fn is_rootless() -> bool {
     static ANSWER: OnceLock<bool> = OnceLock::new();
     *ANSWER.get_or_init(|| {
         let file = rustix::fs::open("/proc/self/uid_map", OFlags::CLOEXEC, Mode::empty());
-        file.is_ok_and(|file| crate::cgroup::read_text(&file).is_ok_and(|map| root_is_a_user(&map)))
+        file.is_ok_and(|file| crate::sys::read_text(&file).is_ok_and(|map| root_is_a_user(&map)))
     })
 }
 

@@ -16,13 +16,12 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::files::{private_dir, read_if_there, remove_if_there, write_private};
-use super::lock::UnlockKey;
 use super::root::Root;
 use super::{Ca, CaError};
+use crate::files::{ROOT, ROOT_KEY};
+use crate::unlock_key::UnlockKey;
 
 pub(crate) const STATE_KEY: &str = "state.key";
-pub(crate) const ROOT_KEY: &str = "root.key";
-pub(crate) const ROOT: &str = "root.pem";
 pub(crate) const LOCKED: &str = "locked";
 pub(crate) const LOCK: &str = "lock";
 const NEXT: &str = "next.json";
@@ -160,6 +159,19 @@ impl Ca {
         }
         authority.write(dir)?;
         Ok(imported)
+    }
+}
+
+/// Ties the encrypted keys to their place on the disk.
+const ON_DISK: &str = "keys of a controller";
+
+impl UnlockKey {
+    pub(super) fn close(&self, authority: &Authority) -> Result<String, CaError> {
+        self.0.seal(ON_DISK, &serde_json::to_vec(authority).map_err(|_| CaError::Seal)?)
+    }
+
+    pub(super) fn open(&self, locked: &str) -> Option<Authority> {
+        serde_json::from_slice(&self.0.unseal(ON_DISK, locked)?).ok()
     }
 }
 

@@ -6,6 +6,10 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
+pub(crate) const ROOT_KEY: &str = "root.key";
+
+pub(crate) const ROOT: &str = "root.pem";
+
 /// Makes a directory (and its parents) that only the owner may enter.
 ///
 /// # Errors

@@ -31,6 +31,7 @@ mod seal;
 pub mod tls;
 mod token;
 pub mod unlock;
+mod unlock_key;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,17 +53,15 @@ use self::node_client::NodeClients;
 use self::root::Root;
 use self::seal::SealingKey;
 
+pub use self::admin::ADMIN;
+pub use self::authority::Authority;
 pub use self::files::read_if_there;
 pub use self::files::write_private;
-pub use self::{
-    admin::ADMIN,
-    authority::Authority,
-    issue::{BACK_DATED, Issued, Keyed, LEAF_LIFE, VerifiedRequest},
-    lock::UnlockKey,
-    name::{PeerName, PeerNameError, Role},
-    rotation::{fingerprint, wanted_roots},
-    token::{JoinToken, TokenError, hash_secret},
-};
+pub use self::issue::{BACK_DATED, Issued, Keyed, LEAF_LIFE, VerifiedRequest};
+pub use self::name::{PeerName, PeerNameError, Role};
+pub use self::rotation::{fingerprint, wanted_roots};
+pub use self::token::{JoinToken, TokenError, hash_secret};
+pub use self::unlock_key::UnlockKey;
 
 /// Year 9000: far before the last date a certificate can hold.
 const LAST_SECOND: u64 = 221_845_392_000;
@@ -341,8 +340,9 @@ mod tests {
     use rcgen::KeyPair;
     use x509_parser::prelude::FromDer as _;
 
-    use super::authority::{ROOT_KEY as KEY_FILE, STATE_KEY};
+    use super::authority::STATE_KEY;
     use super::*;
+    use crate::files::ROOT_KEY as KEY_FILE;
 
     /// The state of a cluster that was just made with these keys.
     pub(crate) fn founded(ca: &Ca) -> State {

@@ -2,7 +2,6 @@
 //! key, which people keep. The State has it too, encrypted with what it opens, so that controllers that run follow when
 //! it changes; one that starts has to be told it.
 
-use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,60 +9,11 @@ use controller_core::{Cluster, Command, Sealed};
 
 use super::authority::{Authority, LOCK, LOCKED, settle};
 use super::files::read_if_there;
-use super::seal::SealingKey;
 use super::{Ca, CaError};
+use crate::unlock_key::UnlockKey;
 
-/// How its text begins.
-const PREFIX: &str = "RDUL1-";
-/// How it begins where `docker swarm unlock-key` shows it.
-const SWARM_PREFIX: &str = "SWMKEY-1-";
-/// Ties the encrypted keys to their place on the disk.
-const ON_DISK: &str = "keys of a controller";
 /// Ties the encrypted unlock key to its place in the State.
 const IN_STATE: &str = "key that unlocks controllers";
-
-/// Locks the keys of a cluster on the disks of its controllers. Its text is `RDUL1-` and 64 hexadecimal digits.
-pub struct UnlockKey(SealingKey);
-
-impl fmt::Debug for UnlockKey {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("UnlockKey(..)")
-    }
-}
-
-impl UnlockKey {
-    /// A new one.
-    ///
-    /// # Errors
-    /// When the system has no random numbers.
-    pub fn make() -> Result<Self, CaError> {
-        SealingKey::random().map(Self)
-    }
-
-    /// Reads what [`Self::to_text`] gave.
-    ///
-    /// # Errors
-    /// When it is none.
-    pub fn parse(text: &str) -> Result<Self, CaError> {
-        let key = [PREFIX, SWARM_PREFIX].iter().find_map(|prefix| text.trim().strip_prefix(*prefix));
-        let key = key.and_then(SealingKey::from_text);
-        key.map(Self).ok_or(CaError::UnlockKeyForm)
-    }
-
-    /// For the person who keeps it.
-    #[must_use]
-    pub fn to_text(&self) -> String {
-        format!("{PREFIX}{}", self.0.to_text())
-    }
-
-    pub(super) fn close(&self, authority: &Authority) -> Result<String, CaError> {
-        self.0.seal(ON_DISK, &serde_json::to_vec(authority).map_err(|_| CaError::Seal)?)
-    }
-
-    pub(super) fn open(&self, locked: &str) -> Option<Authority> {
-        serde_json::from_slice(&self.0.unseal(ON_DISK, locked)?).ok()
-    }
-}
 
 impl Ca {
     /// Whether the keys in a directory are locked.

@@ -13,6 +13,7 @@ use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::{CaError, san_uri, set_validity};
+use crate::files;
 
 const LIFE: Duration = Duration::from_secs(20 * 365 * 24 * 60 * 60);
 
@@ -90,8 +91,8 @@ impl Root {
     /// Reads what [`Root::to_text`] wrote and the key, and the id of the cluster that they are of. An error is what is
     /// wrong with which.
     pub(super) fn read(text: &str, key: &str) -> Result<(Self, String), (&'static str, String)> {
-        let of_root = |why: String| (super::authority::ROOT, why);
-        let of_key = super::authority::ROOT_KEY;
+        let of_root = |why: String| (files::ROOT, why);
+        let of_key = files::ROOT_KEY;
         let key = KeyPair::from_pem(key).map_err(|error| (of_key, error.to_string()))?;
         let ders: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let mut ders = ders.map_err(|error| of_root(error.to_string()))?.into_iter();
@@ -99,7 +100,7 @@ impl Root {
         let cluster_id = {
             let (_, parsed) = X509Certificate::from_der(&der).map_err(|error| of_root(error.to_string()))?;
             if &*parsed.public_key().subject_public_key.data != key.public_key_raw() {
-                return Err((of_key, format!("it is not the key of {}", super::authority::ROOT)));
+                return Err((of_key, format!("it is not the key of {}", files::ROOT)));
             }
             let uri = san_uri(&parsed).and_then(|uri| uri.strip_prefix("spiffe://"));
             uri.ok_or_else(|| of_root("it names no cluster".to_owned()))?.to_owned()

@@ -8,7 +8,7 @@ use super::command::decode_command;
 use super::log_store::{LogStore, Snapshot};
 use super::settings::OpenError;
 use super::snapshot::{self, SnapshotError};
-use super::task::RaftError;
+use crate::turn::RaftError;
 
 /// Entries read at once, in bytes.
 const PIECE: u64 = 16 << 20;

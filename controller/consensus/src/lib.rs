@@ -29,7 +29,8 @@ pub use self::settings::{OpenError, RaftSettings};
 pub use self::snapshot::{SnapshotError, SnapshotPolicy};
 pub use self::step::{Member, MemberChange, Persist, Proposal, RaftInput, RaftOutput, Standing};
 pub use self::sync_times::SyncTimes;
-pub use self::task::{RaftError, RaftThread, start, start_in_group};
+pub use self::task::{RaftThread, start, start_in_group};
+pub use self::turn::RaftError;
 
 mod afresh;
 pub mod backlog;

@@ -25,43 +25,15 @@ use std::thread::{self, JoinHandle};
 use controller_core::State;
 use tokio::sync::oneshot;
 
-use super::command::DecodeError;
 use super::driver::Consensus;
-use super::log_store::{LogError, LogStore};
+use super::log_store::LogStore;
 use super::outbox::Outbox;
 use super::settings::{OpenError, RaftSettings};
-use super::snapshot::{self, SnapshotError, SnapshotPolicy, Snapshots};
+use super::snapshot::{self, SnapshotPolicy, Snapshots};
 use super::turn::Turn;
 use super::waiting::Waiting;
 use crate::store::{self, RaftStatus, Store};
-
-/// Why the `raft` thread did not start, or ended unasked.
-#[derive(Debug, thiserror::Error)]
-pub enum RaftError {
-    /// It could not open its log.
-    #[error(transparent)]
-    Open(#[from] OpenError),
-    /// The log failed.
-    #[error(transparent)]
-    Log(#[from] LogError),
-    /// The snapshot is there, but is no state.
-    #[error(transparent)]
-    Snapshot(#[from] SnapshotError),
-    /// A committed entry cannot be understood; skipping it would make this state differ from its peers'.
-    #[error("entry {index} of the log cannot be applied: {error}")]
-    Entry {
-        /// Its index.
-        index: u64,
-        /// Why.
-        error: DecodeError,
-    },
-    /// The operating system gives no thread.
-    #[error("cannot start the raft thread: {0}")]
-    Thread(#[from] std::io::Error),
-    /// A bug.
-    #[error("the raft thread died, which is a bug: {0}")]
-    Panic(String),
-}
+use crate::turn::RaftError;
 
 /// The running thread.
 #[derive(Debug)]

@@ -12,8 +12,11 @@ use super::log_store::{LogStore, Snapshot};
 use super::outbox::{Letter, Outbox};
 use super::snapshot::{self, Snapshots};
 use super::step::{Persist, RaftInput, RaftOutput};
-use super::task::RaftError;
 use super::waiting::Waiting;
+use crate::command::DecodeError;
+use crate::log_store::LogError;
+use crate::settings::OpenError;
+use crate::snapshot::SnapshotError;
 use crate::store::{Group, Inbox, Mail, ProposeError, Publisher, RaftStatus, Request};
 
 /// The unit of raft's timing.
@@ -211,4 +214,32 @@ impl Turn {
         let empty = Snapshot { index, term, voters: self.driver.voters(), data: Vec::new() };
         self.snapshots.begin(&self.log, self.publisher.state(), empty);
     }
+}
+
+/// Why the `raft` thread did not start, or ended unasked.
+#[derive(Debug, thiserror::Error)]
+pub enum RaftError {
+    /// It could not open its log.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The log failed.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The snapshot is there, but is no state.
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    /// A committed entry cannot be understood; skipping it would make this state differ from its peers'.
+    #[error("entry {index} of the log cannot be applied: {error}")]
+    Entry {
+        /// Its index.
+        index: u64,
+        /// Why.
+        error: DecodeError,
+    },
+    /// The operating system gives no thread.
+    #[error("cannot start the raft thread: {0}")]
+    Thread(#[from] std::io::Error),
+    /// A bug.
+    #[error("the raft thread died, which is a bug: {0}")]
+    Panic(String),
 }

@@ -17,11 +17,14 @@ use controller_routes::dispatch::floating;
 use controller_routes::dispatch::routing::Told;
 use proto::v1;
 use proto::v1::session_response::Message as Down;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, mpsc};
+use tonic::Status;
 
 use super::round::Round;
-use super::session::Sender;
 use crate::Context;
+
+/// The way down to the agent.
+pub(crate) type Sender = mpsc::Sender<Result<v1::SessionResponse, Status>>;
 
 /// The shortest pause after a turn. Changes during it become one message.
 const MIN_PAUSE: Duration = Duration::from_millis(5);

@@ -26,15 +26,13 @@ use tracing::Instrument as _;
 
 use super::{inbound, outbound, reach};
 use crate::Context;
+use crate::outbound::Sender;
 use crate::sessions::{Registration, Sessions};
 
 /// How long an agent may take to register.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Messages on their way to the agent. A slow agent gets fewer, larger ones.
 const BUFFERED: usize = 4;
-
-/// The way down to the agent.
-pub(crate) type Sender = mpsc::Sender<Result<v1::SessionResponse, Status>>;
 
 pub(crate) fn open(
     context: &Context,

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
+mod candidates;
 pub(crate) mod catalog;
 pub mod convert;
 pub mod dispatch;
@@ -11,6 +12,7 @@ pub mod login;
 pub mod resolve;
 mod retention;
 mod signers;
+pub mod trust;
 
 use controller_api::Feature;
 use controller_ca::Ca;

@@ -12,17 +12,15 @@ use controller_ca::node_client::Destination;
 use controller_core::image::distribution;
 use controller_core::spec::image::CLUSTER;
 use controller_core::spec::{is_digest, registry};
-use controller_core::{ImageSource, Node, Service, ServiceId, ServiceSpec, State, TaskSpec, schedule};
+use controller_core::{ImageSource, Node, Service, ServiceId, ServiceSpec};
 use proto::v1;
 use tokio::time::timeout;
 
-use crate::api::trust;
+use crate::candidates::{NODES, candidates};
 use crate::{Context, grant, login};
 
 /// For all of it: the person waits.
 const TIMEOUT: Duration = Duration::from_secs(6);
-/// Nodes that are tried when one cannot be asked.
-pub(crate) const NODES: usize = 3;
 /// The first generation of controllers that keeps the architectures of images.
 const ARCHITECTURES_GENERATION: u32 = 11;
 
@@ -125,7 +123,7 @@ pub async fn source(context: &Context, asked: Asked<'_>) -> Result<(ImageSource,
     // A change of scale does not wait for a registry.
     if needs_lookup || same.is_none_or(|before| before.spec.options != wanted.options) {
         let image = with_digest(image, digest.as_deref().or(known));
-        warnings.extend(trust::admit(context, wanted, &image, auth, before).await?);
+        warnings.extend(crate::trust::admit(context, wanted, &image, auth, before).await?);
     }
     Ok((ImageSource { digest, login }, warnings))
 }
@@ -170,17 +168,6 @@ pub async fn resolve(
         digest if is_digest(digest) => Ok(Some(answer)),
         _ => Err("a node returned an invalid digest".to_owned().into()),
     }
-}
-
-/// The nodes to ask: first the one that will have to fetch the image, so that credentials go no further. Only the
-/// holders of a distributed image have all its variants.
-pub(crate) fn candidates(state: &State, wanted: &ServiceSpec) -> Vec<Arc<Node>> {
-    if registry(&wanted.container.image) == CLUSTER {
-        return distribution::holders_first(state).into_iter().cloned().collect();
-    }
-    let mut spec = TaskSpec { container: wanted.container.clone(), ..TaskSpec::default() };
-    spec.container.architectures.clear();
-    schedule::candidates(state, &spec).iter().filter_map(|node| state.node(node).cloned()).collect()
 }
 
 /// The answer of the first node that can be asked, else why none can.

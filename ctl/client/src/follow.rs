@@ -4,7 +4,7 @@
 mod last_log_lines;
 mod logs;
 mod reconnect;
-mod service;
+pub(crate) mod service;
 
 pub use self::last_log_lines::last_log_lines;
 pub use self::logs::logs;

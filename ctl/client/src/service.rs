@@ -7,18 +7,9 @@ use tonic::Code;
 use crate::connect::Control;
 use crate::error::{CommandError, Kind};
 use crate::follow::Change;
+use crate::follow::service::is_same_spec;
 
 const MAX_ATTEMPTS: usize = 5;
-
-/// Whether two specifications differ at most by steps of autoscaling.
-pub(crate) fn is_same_spec(one: Option<&ServiceSpec>, other: Option<&ServiceSpec>) -> bool {
-    match one.zip(other) {
-        Some((one, other)) if one.autoscale.is_some() => {
-            *one == ServiceSpec { replicas: one.replicas, ..other.clone() }
-        }
-        _ => one == other,
-    }
-}
 
 /// Whether it asks for autoscaling or a canary, which an older controller drops without a word.
 pub fn has_scaling_policy(spec: &ServiceSpec) -> bool {

@@ -3,8 +3,8 @@
 use serde_json::{Value as Json, json};
 
 use crate::node::{Node, Value};
-use crate::schema::Shape;
-use crate::{translate, units};
+use crate::shape::Shape;
+use crate::{extension, units};
 
 pub(crate) fn show(node: &Node, shape: &Shape) -> Json {
     match (shape, &node.value) {
@@ -59,7 +59,7 @@ pub(crate) fn extensions(node: &Node, shown: Json) -> Json {
 
 /// Adds the `x-` keys that Roadstead reads, so that the printed model deploys like its files.
 pub(crate) fn known_extensions(node: &Node, shown: Json) -> Json {
-    with_keys(node, shown, translate::extensions::is_known)
+    with_keys(node, shown, extension::is_known)
 }
 
 fn with_keys(node: &Node, mut shown: Json, is_added: fn(&str) -> bool) -> Json {

@@ -11,6 +11,7 @@
 
 mod dotenv;
 mod error;
+mod extension;
 mod json;
 mod load;
 mod merge;
@@ -19,6 +20,7 @@ mod normalize;
 mod route;
 mod schema;
 mod session;
+mod shape;
 mod short;
 mod translate;
 mod units;

@@ -6,6 +6,7 @@ mod discover;
 mod files;
 
 pub(crate) use self::complete::files_of_extensions;
+
 use crate::error::Error;
 use crate::session::{Session, clean};
 use crate::{Options, Project};
@@ -41,12 +42,6 @@ pub fn load(options: &Options) -> Result<Project, Error> {
 
 /// The key under which a secret or config has the value of its variable. It is not in the schema, so it is never printed.
 pub(crate) const VALUE: &str = "#value";
-
-/// The key that marks a bind mount whose source was written as a relative path. Never printed either.
-pub(crate) const RELATIVE: &str = "#relative";
-
-/// The same for a source that starts with `~`.
-pub(crate) const IN_HOME: &str = "#home";
 
 /// The key that marks a service which another one, of any profile, names in `volumes_from`. Never printed either.
 pub(crate) const SHARES_VOLUMES: &str = "#shares-volumes";

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use crate::node::{Node, Tag, Value};
-use crate::schema::Shape;
+use crate::shape::Shape;
 
 /// The tags of `over` stay in the result: a service that extends another one may still meet an earlier file.
 pub(crate) fn merge(base: Node, over: Node, shape: &Shape) -> Node {

@@ -4,6 +4,12 @@ use std::collections::BTreeMap;
 
 use crate::error::Position;
 
+/// The key that marks a bind mount whose source was written as a relative path. Never printed either.
+pub(crate) const RELATIVE: &str = "#relative";
+
+/// The same for a source that starts with `~`.
+pub(crate) const IN_HOME: &str = "#home";
+
 pub(crate) type Map = BTreeMap<String, Node>;
 
 #[derive(Debug, Clone)]

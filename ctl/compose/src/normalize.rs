@@ -1,41 +1,9 @@
 //! Checks the values of one file against the schema, and brings them into the long syntax with absolute paths.
 
-use std::path::Path;
-
 use crate::error::{Error, suggestion};
 use crate::node::{Map, Node, Tag, Value};
-use crate::schema::Shape;
-use crate::session::Session;
+use crate::shape::{Context, Shape};
 use crate::{merge, units};
-
-/// Where a value is read.
-pub(crate) struct Context<'a> {
-    pub(crate) session: &'a Session,
-    /// What its paths are relative to.
-    pub(crate) directory: &'a Path,
-    /// Its keys from the top of the file: `services.web.ports`.
-    pub(crate) path: String,
-}
-
-impl Context<'_> {
-    pub(crate) fn error(&self, node: &Node, message: impl std::fmt::Display) -> Error {
-        match self.path.as_str() {
-            "" => node.at.error(message),
-            path => node.at.error(format!("{path}: {message}")),
-        }
-    }
-
-    pub(crate) fn absolute(&self, path: &str) -> String {
-        self.session.resolve(self.directory, path).to_string_lossy().into_owned()
-    }
-
-    fn below(&self, key: &str) -> Self {
-        // Keys of any length would be copied for each value below them.
-        let key: String = key.chars().take(100).collect();
-        let path = if self.path.is_empty() { key } else { format!("{}.{key}", self.path) };
-        Self { session: self.session, directory: self.directory, path }
-    }
-}
 
 pub(crate) fn normalize(node: Node, shape: &Shape, context: &Context<'_>) -> Result<Node, Error> {
     let tag = node.tag;

@@ -1,86 +1,13 @@
 //! The keys of the Compose specification: the type of each, its short syntax, and how it is merged and printed.
 
-use serde_json::Value as Json;
-
-use crate::error::Error;
-use crate::node::Node;
-use crate::normalize::Context;
-use crate::{json, short};
 use Shape::{
-    Always, Any, Bool, Duration, Either, Float, Int, Keep, List, Logging, Mode, Named, Object, Path, Scalar,
-    Set, Short, Shown, Size, Text, Variable, Whole, Word,
+    Always, Bool, Duration, Either, Float, Int, Keep, List, Logging, Mode, Named, Object, Path, Scalar, Set,
+    Short, Shown, Size, Text, Variable, Whole, Word,
 };
 
-/// What a value must be.
-pub(crate) enum Shape {
-    Any,
-    Text,
-    /// A string, number or boolean, kept as text; null is the empty string.
-    Scalar,
-    /// The same, but null stays null: the value comes from the environment.
-    Variable,
-    /// Made absolute.
-    Path,
-    Word(&'static [&'static str]),
-    Bool,
-    Int,
-    Float,
-    Size,
-    Duration,
-    /// Permissions; a string is octal.
-    Mode,
-    /// Later files append to it.
-    List(&'static Shape),
-    /// A list in which an item replaces an earlier one of the same identity.
-    Set(&'static Shape, fn(&Node) -> String),
-    /// A mapping whose keys the user chooses.
-    Named(&'static Shape),
-    /// A mapping with these keys, and any that start with `x-`.
-    Object(&'static [(&'static str, Shape)]),
-    /// A scalar of the first shape, or a mapping of the second.
-    Either(&'static Shape, &'static Shape),
-    /// Has a short syntax, which the function turns into the long one.
-    Short(fn(Node, &Context<'_>) -> Result<Node, Error>, &'static Shape),
-    /// A later file replaces it instead of merging.
-    Whole(&'static Shape),
-    /// A later file replaces it if that names another driver.
-    Logging(&'static Shape),
-    /// Printed even when it is zero or false.
-    Keep(&'static Shape),
-    /// Printed even when it is absent.
-    Always(&'static Shape),
-    /// The function adjusts what is printed.
-    Shown(fn(&Node, Json) -> Json, &'static Shape),
-}
-
-impl Shape {
-    /// What a shape wraps that only adds a rule.
-    pub(crate) fn inner(&self) -> Option<&'static Shape> {
-        match self {
-            Short(_, inner)
-            | Whole(inner)
-            | Logging(inner)
-            | Keep(inner)
-            | Always(inner)
-            | Shown(_, inner) => Some(inner),
-            _ => None,
-        }
-    }
-
-    /// The shape of `key` in a mapping of this shape.
-    pub(crate) fn field(&self, key: &str) -> Option<&'static Shape> {
-        match self {
-            Named(shape) => Some(shape),
-            Object(fields) => match fields.iter().find(|(name, _)| *name == key) {
-                Some((_, shape)) => Some(shape),
-                None => (key.starts_with("x-")
-                    || [crate::load::RELATIVE, crate::load::IN_HOME].contains(&key))
-                .then_some(&Any),
-            },
-            _ => None,
-        }
-    }
-}
+use crate::node::Node;
+use crate::shape::Shape;
+use crate::{json, short};
 
 fn by_value(item: &Node) -> String {
     item.scalar().unwrap_or_default()

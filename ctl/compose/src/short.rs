@@ -6,7 +6,7 @@ pub(crate) mod volume;
 
 use crate::error::Error;
 use crate::node::{Map, Node, Tag, Value};
-use crate::normalize::Context;
+use crate::shape::Context;
 
 type Long = Result<Node, Error>;
 

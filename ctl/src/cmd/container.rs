@@ -37,15 +37,15 @@ mod wait;
 
 use std::process::ExitCode;
 
+use crate::error::CommandError;
+use crate::global::Global;
+use crate::output::flag::WithOutputFlag;
+
 pub(super) use options::refused;
 
 pub use events::Args as EventsArgs;
 pub use list::Args as ListArgs;
 pub use top::Args as TopArgs;
-
-use crate::cli::output_flag::WithOutputFlag;
-use crate::error::CommandError;
-use crate::global::Global;
 
 /// Manage standalone containers on this host
 #[derive(Debug, clap::Subcommand)]

@@ -22,9 +22,9 @@ use std::process::ExitCode;
 
 use proto::v1::images_client::ImagesClient;
 
-use crate::cli::output_flag::WithOutputFlag;
 use crate::error::CommandError;
 use crate::global::Global;
+use crate::output::flag::WithOutputFlag;
 
 pub use list::Args as ListArgs;
 pub use remove::Args as RemoveArgs;

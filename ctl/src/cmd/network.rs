@@ -12,9 +12,9 @@ mod remove;
 
 use std::process::ExitCode;
 
-use crate::cli::output_flag::WithOutputFlag;
 use crate::error::CommandError;
 use crate::global::Global;
+use crate::output::flag::WithOutputFlag;
 use crate::output::rows::NetworkRow;
 
 /// Manage the networks of this host and of the cluster

@@ -18,7 +18,7 @@ mod rebalance;
 mod remove;
 mod rollback;
 mod route;
-mod run;
+pub(crate) mod run;
 mod scale;
 mod scaling;
 pub mod spec;

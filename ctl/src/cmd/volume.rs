@@ -23,10 +23,10 @@ use std::process::ExitCode;
 use proto::v1::GetVolumeRequest;
 use proto::v1::volumes_client::VolumesClient;
 
-use crate::cli::output_flag::WithOutputFlag;
 use crate::context::Config;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
+use crate::output::flag::WithOutputFlag;
 use crate::output::rows::VolumeRow;
 
 /// Manage volumes

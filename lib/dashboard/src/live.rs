@@ -1,20 +1,19 @@
 //! Keeps an open page up to date: renders it again after each change, and sends the parts that differ.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::extract::ws::{Message, WebSocket};
 use proto::v1;
 use proto::v1::cluster_status_client::ClusterStatusClient;
 use proto::v1::events_client::EventsClient;
-use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::log::{self, Update};
 use crate::url::Url;
 use crate::view::{Samples, View, is_outage};
-use crate::{Connection, Result, Transport, layout, log, page, ui};
+use crate::{Connection, Result, Transport, layout, page, ui};
 
 /// Between two renderings while changes keep coming.
 const MIN_INTERVAL: Duration = Duration::from_millis(250);
@@ -24,18 +23,6 @@ const USAGE_INTERVAL: Duration = Duration::from_secs(4);
 const BUILD_INTERVAL: Duration = Duration::from_millis(750);
 const RETRY_DELAY: Duration = Duration::from_millis(750);
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A message to `assets/live.js`.
-#[derive(Serialize)]
-#[serde(tag = "type", rename_all = "lowercase")]
-pub(crate) enum Update {
-    /// How many parts the page has, and the HTML of those that changed.
-    Parts { count: usize, changed: BTreeMap<usize, String> },
-    /// Why the page could not be rendered; the browser keeps what it shows.
-    Stale { reason: String },
-    /// Further log lines as HTML, and what to know about the log as text.
-    Log { lines: String, notice: String },
-}
 
 /// Returns when the browser has gone.
 pub(crate) async fn serve(socket: &mut WebSocket, connection: Connection, url: Url) {

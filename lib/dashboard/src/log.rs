@@ -2,7 +2,7 @@
 
 mod line;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
@@ -10,11 +10,11 @@ use proto::v1::control_client::ControlClient;
 use proto::v1::node_control_client::NodeControlClient;
 use proto::v1::{ContainerLogsRequest, ServiceLogsRequest, ServiceLogsResponse};
 use regex::{Regex, RegexBuilder};
+use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 
-use crate::live::Update;
 use crate::url::Url;
 use crate::view::is_outage;
 use crate::{Result, Transport, ui};
@@ -215,4 +215,16 @@ impl Reader {
         // Without a receiver this task is about to be aborted.
         let _ = self.updates.send(Update::Log { lines, notice }).await;
     }
+}
+
+/// A message to `assets/live.js`.
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+pub(crate) enum Update {
+    /// How many parts the page has, and the HTML of those that changed.
+    Parts { count: usize, changed: BTreeMap<usize, String> },
+    /// Why the page could not be rendered; the browser keeps what it shows.
+    Stale { reason: String },
+    /// Further log lines as HTML, and what to know about the log as text.
+    Log { lines: String, notice: String },
 }

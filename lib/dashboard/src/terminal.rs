@@ -10,22 +10,12 @@ use proto::v1::exec_session_request::Message as Input;
 use proto::v1::exec_session_response::Message as Output;
 use proto::v1::{ExecSessionRequest, ExecSpec, KillExecRequest, WindowSize};
 
+use crate::shell::{command, shell};
 use crate::url::Url;
 use crate::view::View;
 use crate::{Connection, Result, assets, layout, ui};
 
-/// A link must not be able to run any other program.
-pub(crate) const SHELLS: [&str; 3] = ["sh", "bash", "zsh"];
 const SIGHUP: i32 = 1;
-
-pub(crate) fn shell(url: &Url) -> &'static str {
-    SHELLS.into_iter().find(|shell| *shell == url.get("value")).unwrap_or(SHELLS[0])
-}
-
-/// The `ctl` command that opens the same shell.
-pub(crate) fn command(view: &View, container: &str) -> String {
-    view.ctl_on(view.url.get("node"), &["exec", "-it"], &[container, shell(&view.url)])
-}
 
 pub(crate) async fn page(view: &View) -> Markup {
     let found = view.container(view.url.get("node"), &view.url.object).await;

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use serde_json::Value;
 
 use super::printf::printf;
+use crate::printf::text;
 
 const KNOWN: [&str; 22] = [
     "json", "index", "len", "join", "split", "lower", "upper", "title", "truncate", "pad", "print", "printf",
@@ -12,10 +13,10 @@ const KNOWN: [&str; 22] = [
 ];
 
 /// What looks something up, in secrets and configs only.
-pub(super) const OF_FILES: [&str; 3] = ["secret", "config", "env"];
+pub(crate) const OF_FILES: [&str; 3] = ["secret", "config", "env"];
 
 /// Refuses what cannot be called.
-pub(super) fn check(name: &str) -> Result<(), String> {
+pub(crate) fn check(name: &str) -> Result<(), String> {
     match KNOWN.contains(&name) || OF_FILES.contains(&name) {
         true => Ok(()),
         false => Err(format!(
@@ -27,7 +28,7 @@ pub(super) fn check(name: &str) -> Result<(), String> {
 }
 
 /// Calls a function.
-pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
+pub(crate) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
     let wrong = || format!("{name} does not take these {} arguments", arguments.len());
     let truth = |is_so: bool| Ok(Value::Bool(is_so));
     match (name, arguments) {
@@ -112,7 +113,7 @@ fn title(text: &str) -> String {
 }
 
 /// What `if` takes for true.
-pub(super) fn is_true(value: &Value) -> bool {
+pub(crate) fn is_true(value: &Value) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(is_so) => *is_so,
@@ -122,7 +123,7 @@ pub(super) fn is_true(value: &Value) -> bool {
 }
 
 /// What `range` goes through, with keys.
-pub(super) fn items(value: Value) -> Result<Vec<(Value, Value)>, String> {
+pub(crate) fn items(value: Value) -> Result<Vec<(Value, Value)>, String> {
     match value {
         Value::Null => Ok(Vec::new()),
         Value::Array(items) => {
@@ -130,19 +131,5 @@ pub(super) fn items(value: Value) -> Result<Vec<(Value, Value)>, String> {
         }
         Value::Object(fields) => Ok(fields.into_iter().map(|(key, item)| (key.into(), item)).collect()),
         other => Err(format!("cannot range over {}: it is not a list", text(&other))),
-    }
-}
-
-/// A value as Go prints it.
-pub(super) fn text(value: &Value) -> String {
-    match value {
-        Value::Null => "<no value>".to_owned(),
-        Value::String(text) => text.clone(),
-        Value::Array(items) => format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(" ")),
-        Value::Object(fields) => {
-            let fields = fields.iter().map(|(key, value)| format!("{key}:{}", text(value)));
-            format!("map[{}]", fields.collect::<Vec<_>>().join(" "))
-        }
-        other => other.to_string(),
     }
 }

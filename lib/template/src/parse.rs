@@ -12,7 +12,7 @@ const MAX_DEPTH: usize = 64;
 
 /// A part of a template.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Node {
+pub(crate) enum Node {
     Text(String),
     Print(Pipeline),
     Set { name: String, value: Pipeline },
@@ -23,14 +23,14 @@ pub(super) enum Node {
 
 /// Commands, each of which gets what the one before it made.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Pipeline(pub(super) Vec<Command>);
+pub(crate) struct Pipeline(pub(super) Vec<Command>);
 
 /// A function or a value, and arguments.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Command(pub(super) Vec<Operand>);
+pub(crate) struct Command(pub(super) Vec<Operand>);
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Operand {
+pub(crate) enum Operand {
     Function(String),
     Literal(Value),
     Path(Origin, Vec<String>),
@@ -39,7 +39,7 @@ pub(super) enum Operand {
 
 /// Where a path begins.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     Dot,
     Root,
     Variable(String),

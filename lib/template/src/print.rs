@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::parse::{Command, Node, Operand, Origin, Pipeline};
 use super::{Find, function};
+use crate::printf;
 
 /// So many bytes may be printed of one value.
 const MAX_OUTPUT_BYTES: usize = 16 << 20;
@@ -72,7 +73,7 @@ fn block<'v>(nodes: &'v [Node], mut scope: Scope<'v>, out: &mut String) -> Resul
         scope.filling.map_or(Ok(()), |filling| filling.count(0))?;
         match node {
             Node::Text(text) => out.push_str(text),
-            Node::Print(pipeline) => out.push_str(&function::text(&evaluate(pipeline, &scope)?)),
+            Node::Print(pipeline) => out.push_str(&printf::text(&evaluate(pipeline, &scope)?)),
             Node::Set { name, value } => {
                 let value = evaluate(value, &scope)?;
                 scope.variables.push((name, Rc::new(value)));

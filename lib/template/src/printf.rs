@@ -3,8 +3,6 @@
 
 use serde_json::Value;
 
-use super::function::text;
-
 /// So wide may one value be.
 const WIDEST: usize = 1_000;
 
@@ -18,7 +16,7 @@ struct Verb {
 }
 
 /// Puts values into the places that a format has for them.
-pub(super) fn printf(format: &str, values: &[Value]) -> Result<String, String> {
+pub(crate) fn printf(format: &str, values: &[Value]) -> Result<String, String> {
     let mut out = String::new();
     let mut rest = format;
     let mut values = values.iter();
@@ -96,6 +94,20 @@ impl Verb {
             (false, true, None) => out.extend([&"0".repeat(missing), shown]),
             (false, false, _) => out.extend([&" ".repeat(missing), shown]),
         }
+    }
+}
+
+/// A value as Go prints it.
+pub(crate) fn text(value: &Value) -> String {
+    match value {
+        Value::Null => "<no value>".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(" ")),
+        Value::Object(fields) => {
+            let fields = fields.iter().map(|(key, value)| format!("{key}:{}", text(value)));
+            format!("map[{}]", fields.collect::<Vec<_>>().join(" "))
+        }
+        other => other.to_string(),
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use itest::controllers::Controllers;
 use itest::host::Host;
-use itest::{dev, programs, wait};
+use itest::{programs, wait};
 
 use super::{Daemon, REPLICAS, budget, curl};
 use crate::measure;
@@ -20,7 +20,7 @@ const CHANGES: u64 = 9;
 
 /// Measures and prints.
 pub(super) fn print(dir: &Path, host: &Host, group: &Controllers<'_>) {
-    let mut command = dev::ctl(host, dir, &["dashboard", "--no-open", "--port", &PORT.to_string()]);
+    let mut command = itest::ctl::ctl(host, dir, &["dashboard", "--no-open", "--port", &PORT.to_string()]);
     let mut server =
         Daemon(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("nsenter starts"));
     let mut link = String::new();

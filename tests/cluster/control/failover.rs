@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use itest::controllers::Controllers;
-use itest::dev;
 use itest::host::{Host, Lan};
 use itest::{programs, suite};
 
@@ -19,7 +18,7 @@ fn write(host: &Host, root: &std::path::Path, writer: usize, stop: &AtomicBool) 
             break;
         }
         let name = format!("w{writer}-{number}");
-        if programs::output(&mut dev::ctl(host, root, &create(&name))).status.success() {
+        if programs::output(&mut itest::ctl::ctl(host, root, &create(&name))).status.success() {
             acknowledged.insert(name);
         }
     }

@@ -1,7 +1,6 @@
 //! A cluster of three is made, every one of them answers every call, and it is the same after all of them restarted.
 
 use itest::controllers::Controllers;
-use itest::dev;
 use itest::host::Lan;
 use itest::programs;
 
@@ -21,9 +20,9 @@ fn three_controllers_are_one_cluster_and_any_of_them_answers() {
         config["contexts"]["test"]["controllers"] = serde_json::json!([group.address(place)]);
         let file = dir.path().join("single.json");
         std::fs::write(&file, config.to_string()).expect("the test's directory is writable");
-        let mut ctl = dev::ctl(&hosts[0], dir.path(), &create(&format!("at{place}")));
+        let mut ctl = itest::ctl::ctl(&hosts[0], dir.path(), &create(&format!("at{place}")));
         programs::succeed(ctl.env("ROADSTEAD_CONFIG", &file));
-        let mut ctl = dev::ctl(&hosts[0], dir.path(), &["controller", "ls", "--stale"]);
+        let mut ctl = itest::ctl::ctl(&hosts[0], dir.path(), &["controller", "ls", "--stale"]);
         assert!(programs::succeed(ctl.env("ROADSTEAD_CONFIG", &file)).contains("c2"));
     }
     for place in 0..3 {

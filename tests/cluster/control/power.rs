@@ -9,10 +9,9 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use itest::controllers::Controllers;
-use itest::dev;
 use itest::disk::Disk;
 use itest::host::Lan;
-use itest::{programs, suite, wait};
+use itest::{processes, programs, suite, wait};
 use parking_lot::Mutex;
 
 use super::{Stopping, create};
@@ -43,7 +42,7 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
                     break;
                 }
                 let name = format!("s{number}");
-                if programs::output(&mut dev::ctl(&hosts[0], &one, &create(&name))).status.success() {
+                if programs::output(&mut itest::ctl::ctl(&hosts[0], &one, &create(&name))).status.success() {
                     acknowledged.lock().insert(name);
                 }
             }
@@ -57,10 +56,10 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
             });
             // A new file each time: a loop device that still has the last one would show its cached contents.
             let copy = dir.path().join(format!("copy{cut}"));
-            dev::kill(pid, "STOP");
+            processes::kill(pid, "STOP");
             let expected = have();
             let copied = std::fs::copy(&image, &copy);
-            dev::kill(pid, "CONT");
+            processes::kill(pid, "CONT");
             copied.expect("there is room");
             let found = after_the_cut(&hosts[1], &copy, &other);
             std::fs::remove_file(&copy).expect("it is ours");

@@ -3,7 +3,7 @@
 use itest::cluster::Cluster;
 use itest::controllers::Controllers;
 use itest::host::Lan;
-use itest::{dev, programs, wait};
+use itest::{processes, programs, wait};
 
 use crate::{SOON, scratch};
 
@@ -24,7 +24,7 @@ fn a_new_root_is_followed_by_all_who_are_there_and_by_who_comes_late() {
     let before = std::fs::read(dir.path().join("c0/admin/root.pem")).expect("the bundle is there");
 
     // One is away for all of it.
-    dev::kill(cluster.nodes[1].pid(), "STOP");
+    processes::kill(cluster.nodes[1].pid(), "STOP");
     cluster.wait_for_nodes(1);
     let output = programs::output(&mut cluster.command(&["cluster", "rotate-root"]));
     let said = programs::said(&output);
@@ -39,7 +39,7 @@ fn a_new_root_is_followed_by_all_who_are_there_and_by_who_comes_late() {
         let count = trusted(dir.path(), "n0");
         if count == 3 { Ok(()) } else { Err(format!("{count} certificates")) }
     });
-    dev::kill(cluster.nodes[1].pid(), "CONT");
+    processes::kill(cluster.nodes[1].pid(), "CONT");
     cluster.wait_for_nodes(2);
     wait::until("who was away has followed", SOON, || {
         let count = trusted(dir.path(), "n1");

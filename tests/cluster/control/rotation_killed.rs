@@ -6,7 +6,7 @@ use std::path::Path;
 use itest::cluster::Cluster;
 use itest::host::Lan;
 use itest::trap::Trap;
-use itest::{dev, wait};
+use itest::{processes, wait};
 
 use crate::{SOON, scratch};
 
@@ -52,7 +52,7 @@ fn retired(cluster: &Cluster<'_>) -> String {
 /// Begins to replace the root, which cannot end while the second agent stands still, and waits until `file` is new.
 fn replace_half(cluster: &Cluster<'_>, file: &Path) {
     let before = std::fs::read(file).expect("it is there");
-    dev::kill(cluster.nodes[1].pid(), "STOP");
+    processes::kill(cluster.nodes[1].pid(), "STOP");
     replace_root(cluster);
     wait::closely("the new root is taken over", SOON, || {
         if std::fs::read(file).is_ok_and(|now| now != before) {
@@ -79,7 +79,7 @@ fn a_new_root_is_taken_over_by_whoever_is_killed_at_whatever_step_and_by_who_was
         let next = retired(&cluster);
         assert_ne!(std::mem::replace(&mut root, next), root, "{file}");
     }
-    dev::kill(cluster.nodes[1].pid(), "KILL");
+    processes::kill(cluster.nodes[1].pid(), "KILL");
     cluster.wait_for_nodes(1);
     for file in CONTROLLER {
         // It may still be about to forget the root before, and die of that: then once more.
@@ -99,7 +99,7 @@ fn an_old_root_is_retired_by_whoever_is_killed_at_whatever_step() {
     for file in AGENT {
         replace_half(&cluster, &cluster.nodes[0].data().join("identity/node.pem"));
         let trap = Trap::at_rename(cluster.nodes[0].pid(), &cluster.nodes[0].data().join(file));
-        dev::kill(cluster.nodes[1].pid(), "CONT");
+        processes::kill(cluster.nodes[1].pid(), "CONT");
         cluster.nodes[0].revive_agent();
         drop(trap);
         retired(&cluster);
@@ -110,7 +110,7 @@ fn an_old_root_is_retired_by_whoever_is_killed_at_whatever_step() {
             cluster.controllers.pid(0).expect("it runs"),
             &cluster.controllers.data(0).join(file),
         );
-        dev::kill(cluster.nodes[1].pid(), "CONT");
+        processes::kill(cluster.nodes[1].pid(), "CONT");
         cluster.controllers.revive(0);
         drop(trap);
         retired(&cluster);

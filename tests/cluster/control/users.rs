@@ -5,7 +5,7 @@ use std::process::Output;
 use itest::cluster::Cluster;
 use itest::controllers::Controllers;
 use itest::host::Lan;
-use itest::{dev, programs};
+use itest::programs;
 
 use crate::{failure, scratch};
 
@@ -21,7 +21,7 @@ fn a_user_may_do_what_the_role_says_until_removed_and_everything_is_noted() {
     let moved = dir.path().join("elsewhere");
     std::fs::rename(&bundle, &moved).expect("it can be moved");
     let dora = |arguments: &[&str]| -> Output {
-        let mut command = dev::ctl(&host, dir.path(), arguments);
+        let mut command = itest::ctl::ctl(&host, dir.path(), arguments);
         programs::output(command.env("ROADSTEAD_CONFIG", moved.join("config.json")))
     };
     let create = |name| ["service", "create", "--detach", "--name", name, "roadstead/hello"];
@@ -116,7 +116,7 @@ fn rollbacks_configs_and_node_labels_are_no_way_around_the_rules() {
     let bundle = dir.path().join("dora");
     let script = dir.path().join("script").display().to_string();
     let dora = |line: &str| {
-        let mut command = dev::ctl(&hosts[0], dir.path(), &line.split(' ').collect::<Vec<_>>());
+        let mut command = itest::ctl::ctl(&hosts[0], dir.path(), &line.split(' ').collect::<Vec<_>>());
         programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json")))
     };
     let works = |line: &str| {
@@ -165,7 +165,7 @@ fn an_operator_enters_ordinary_containers_and_others_when_allowed() {
     let bundle = dir.path().join("dora");
     ctl(&["user", "create", "dora", "--role", "operator", "--out", &bundle.display().to_string()]);
     let enters = |service: &str| {
-        let mut command = dev::ctl(&hosts[0], dir.path(), &["exec", &format!("{service}.1"), "true"]);
+        let mut command = itest::ctl::ctl(&hosts[0], dir.path(), &["exec", &format!("{service}.1"), "true"]);
         programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json")))
     };
     assert!(enters("plain").status.success(), "{}", programs::said(&enters("plain")));

@@ -123,7 +123,7 @@ fn an_operator_without_an_engine_deploys_and_changes_nothing_else_on_the_node() 
     // The same step is neither cached for an administrator, nor has it the same cache mount.
     let context = shop.folder.display().to_string();
     let file = format!("{context}/base.txt");
-    let built = programs::said(&programs::output(&mut itest::dev::ctl(
+    let built = programs::said(&programs::output(&mut itest::ctl::ctl(
         &host,
         dev.root(),
         &["build", "-t", "own", "-f", &file, &context],

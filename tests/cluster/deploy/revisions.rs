@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use itest::cluster::Cluster;
-use itest::dev::{self, Dev};
+use itest::dev::Dev;
 use itest::host::{Host, Lan};
-use itest::{programs, stand_ins, wait};
+use itest::{processes, programs, stand_ins, wait};
 
 use super::Project;
 use crate::SOON;
@@ -196,7 +196,7 @@ fn a_watch_copies_changed_files_into_tasks_and_rebuilds() {
         assert_eq!(app.tasks("app_built"), first);
         app.edit("Dockerfile", "/made\n", "/made && echo two > /made\n");
         has("/made", "two");
-        dev::kill(watch.id(), "INT");
+        processes::kill(watch.id(), "INT");
         let ended = wait::until("Ctrl-C ends the watch", SOON, || {
             watch.try_wait().expect("it is our child").ok_or_else(|| "it runs".to_owned())
         });

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use itest::cluster::Cluster;
 use itest::ctl::text;
 use itest::host::Lan;
-use itest::{dev, wait};
+use itest::{processes, wait};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with, sockopt};
 use serde_json::Value;
 
@@ -99,10 +99,11 @@ fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
     cluster.nodes[0].kill_agent();
     wait::until("they hear each other without an agent", SOON, heard);
     // Only a kernel without WireGuard has such processes.
-    for (pid, _) in
-        dev::processes_of(dir.path()).iter().filter(|(_, line)| line.iter().any(|word| word == "tunnel"))
+    for (pid, _) in processes::processes_of(dir.path())
+        .iter()
+        .filter(|(_, line)| line.iter().any(|word| word == "tunnel"))
     {
-        dev::kill(*pid, "KILL");
+        processes::kill(*pid, "KILL");
     }
     let _ = tell(&mouth, to);
     assert!(!wire.seen().1, "nothing leaves the host in clear");

@@ -14,7 +14,7 @@ use std::time::Duration;
 use itest::cluster::Cluster;
 use itest::ctl::text;
 use itest::host::{Host, Lan};
-use itest::{dev, programs, wait};
+use itest::{programs, wait};
 
 use self::probe::{Kind, Oracle, Place, Question, serve};
 use crate::SOON;
@@ -155,7 +155,7 @@ fn forge(ctl: &dyn Fn(&str) -> String, heard: impl Fn(&str) + Send + 'static) ->
 fn run(host: &Host, root: &Path, line: &str) -> Output {
     let socket = root.join("n0/run/agent.sock").display().to_string();
     let words: Vec<_> = ["--agent-socket", &socket].into_iter().chain(line.split(' ')).collect();
-    programs::output(&mut dev::ctl(host, root, &words))
+    programs::output(&mut itest::ctl::ctl(host, root, &words))
 }
 
 fn address(hosts: &[Host; 3]) {

@@ -5,9 +5,8 @@ use std::fs::File;
 use itest::controllers::Controllers;
 use itest::ctl::words;
 use itest::host::Lan;
-use itest::programs::Daemon;
+use itest::programs::{self, Daemon};
 use itest::wait::{self, SOON};
-use itest::{dev, programs};
 use serde_json::Value;
 
 use super::fixture::fields;
@@ -45,13 +44,16 @@ fn no_event_is_lost_or_doubled_when_leaders_die() {
     let followed = dir.path().join("followed");
     let follow = words("events --cluster --since 1h --follow --filter type=service --output json");
     let _follower = Daemon(
-        dev::ctl(&laptop, dir.path(), &follow).stdout(File::create(&followed).unwrap()).spawn().unwrap(),
+        itest::ctl::ctl(&laptop, dir.path(), &follow)
+            .stdout(File::create(&followed).unwrap())
+            .spawn()
+            .unwrap(),
     );
     let mut expected = Vec::new();
     let mut create = |name: &str| {
         let line = format!("service create --detach --replicas 0 --name {name} roadstead/hello");
         wait::until("a service is created", SOON, || {
-            let output = programs::output(&mut dev::ctl(&laptop, dir.path(), &words(&line)));
+            let output = programs::output(&mut itest::ctl::ctl(&laptop, dir.path(), &words(&line)));
             let said = programs::said(&output);
             if output.status.success() || said.contains("is taken") { Ok(()) } else { Err(said) }
         });
@@ -100,7 +102,7 @@ fn the_night_can_be_read_in_the_morning() {
     let bundle = dir.path().join("ops");
     group.run(&format!("user create ops --role operator --out {}", bundle.display()));
     let as_ops = |line: &str| {
-        let mut command = dev::ctl(&hosts[0], dir.path(), &words(line));
+        let mut command = itest::ctl::ctl(&hosts[0], dir.path(), &words(line));
         programs::said(&programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json"))))
     };
     group.run("service create --name web roadstead/hello");

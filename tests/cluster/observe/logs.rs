@@ -5,12 +5,12 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use itest::controllers::Controllers;
-use itest::dev::{self, Dev};
+use itest::dev::Dev;
 use itest::host::{Host, Lan};
 use itest::node::Node;
-use itest::programs;
 use itest::registry::Registry;
 use itest::wait::{self, SOON};
+use itest::{processes, programs};
 use serde_json::{Value, json};
 
 use crate::{failure, scratch};
@@ -85,7 +85,8 @@ fn logs_outlive_their_tasks_and_are_followed_through_failures() {
     group.wait_for_nodes(2);
     deploy(&group, dir.path(), "first");
     let followed = dir.path().join("followed");
-    let mut follower = dev::ctl(&hosts[0], dir.path(), &words("stack logs shop --follow --output json"));
+    let mut follower =
+        itest::ctl::ctl(&hosts[0], dir.path(), &words("stack logs shop --follow --output json"));
     let mut follower = follower.stdout(std::fs::File::create(&followed).unwrap()).spawn().unwrap();
     deploy(&group, dir.path(), "second");
     fail_deploy(&group, dir.path());
@@ -106,7 +107,7 @@ fn logs_outlive_their_tasks_and_are_followed_through_failures() {
         assert_eq!(failure(&group.try_ctl(&words(command))).0, code, "{command}");
     }
 
-    dev::kill(n1.pid(), "STOP");
+    processes::kill(n1.pid(), "STOP");
     let without_n1 = group.try_ctl(&words("stack logs shop"));
     n1.kill_agent();
     group.kill(0, "KILL");
@@ -179,7 +180,7 @@ fn users_see_only_their_logs_and_no_environment_and_need_rules_for_collectors() 
     let node = dev.running("web")[0]["node"].as_str().unwrap().to_owned();
     let bundle = dir.path().join("dora");
     admin(&format!("user create dora --service web* --out {}", bundle.display()));
-    let dora = |line: &str| programs::output(&mut dev::ctl(&host, &bundle, &words(line)));
+    let dora = |line: &str| programs::output(&mut itest::ctl::ctl(&host, &bundle, &words(line)));
 
     let ways = [
         "service inspect web",

@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 
 use itest::ctl::words;
 use itest::host::{Host, Lan};
-use itest::programs::Daemon;
+use itest::programs::{self, Daemon};
 use itest::solo::Solo;
-use itest::{dev, programs, wait};
+use itest::wait;
 use serde_json::Value;
 
 use super::fixture::prometheus_program;
@@ -117,7 +117,8 @@ fn prometheus_discovers_and_scrapes_three_hosts() {
         worker.ctl(&["cluster", "join", "--token", token.trim(), "192.0.2.1:7443"]);
     }
     prometheus.awaits("sum(roadstead_node_ready)", 3);
-    let mut create = dev::ctl(&hosts[0], one.root(), &words("network create --driver overlay monitoring"));
+    let mut create =
+        itest::ctl::ctl(&hosts[0], one.root(), &words("network create --driver overlay monitoring"));
     programs::succeed(create.env("ROADSTEAD_CONFIG", one.root().join("data/run/ctl.json")));
     one.ctl(&words("user create prometheus --role viewer --docker-socket two"));
     one.ctl(&words(

@@ -7,7 +7,7 @@ use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::registry::{ADDRESS, Registry};
 use itest::wait::{self, SOON};
-use itest::{dev, image, programs};
+use itest::{image, programs};
 
 const MARKER: &str = "hunter2";
 
@@ -62,7 +62,7 @@ fn an_archive_has_no_secrets_and_names_what_is_missing() {
     std::fs::write(dir.path().join("compose.yaml"), STACK.replace("IMAGE", &image)).unwrap();
     let ctl = |line: &str| {
         let words: Vec<_> = line.split(' ').collect();
-        programs::succeed(dev::ctl(&hosts[0], dir.path(), &words).current_dir(dir.path()))
+        programs::succeed(itest::ctl::ctl(&hosts[0], dir.path(), &words).current_dir(dir.path()))
     };
     let support = |flags: &str, expected: &[(&str, &str)]| {
         let files = unpack(&dir.path().join(ctl(&format!("support {flags}")).trim()));

@@ -5,8 +5,8 @@ use std::path::Path;
 use itest::controllers::Controllers;
 use itest::ctl::words;
 use itest::host::{Host, Lan};
+use itest::programs;
 use itest::wait::{self, SOON};
-use itest::{dev, programs};
 
 use crate::{failure, scratch};
 
@@ -64,7 +64,7 @@ fn a_link_logs_one_user_in_once_and_any_controller_accepts_the_login() {
     let bundle = dir.path().join("viewer");
     group.run(&format!("user create viewer --role viewer --allow env --out {}", bundle.display()));
     let as_viewer = |line: &str| {
-        let mut command = dev::ctl(&laptop, dir.path(), &words(line));
+        let mut command = itest::ctl::ctl(&laptop, dir.path(), &words(line));
         programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json")))
     };
     assert_eq!(failure(&as_viewer("dashboard --link --user other")).0, 8);

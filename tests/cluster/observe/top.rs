@@ -7,7 +7,7 @@ use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
 use itest::registry::{ADDRESS, Registry};
 use itest::wait::{self, SOON};
-use itest::{dev, image, programs};
+use itest::{image, processes, programs};
 
 /// A terminal with a shell, in which `$CTL` has the cluster's context.
 struct Tmux<'t> {
@@ -107,6 +107,6 @@ fn top_shows_and_steers_a_cluster_that_loses_its_controllers() {
     group.restart(1);
     tmux.expect("", "controllers 2/3");
     let pid = std::fs::read_to_string(dir.path().join("pid")).expect("the shell wrote it");
-    dev::kill(pid.trim().parse().expect("it is a number"), "TERM");
+    processes::kill(pid.trim().parse().expect("it is a number"), "TERM");
     tmux.expect_exit("", 143);
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use itest::cluster::Cluster;
 use itest::host::{Host, Lan};
-use itest::{dev, programs, suite, wait};
+use itest::{processes, programs, suite, wait};
 
 use super::HELLO;
 use crate::{SOON, scratch};
@@ -72,7 +72,9 @@ impl Routers<'_> {
         let run_dir = self.cluster.root().join(format!("n{place}/run")).display().to_string();
         let is_router =
             |line: &[String]| line.len() == 3 && line[1] == "router" && line[2].starts_with(&run_dir);
-        dev::processes().filter(|(_, line)| is_router(line)).for_each(|(pid, _)| dev::kill(pid, signal));
+        processes::processes()
+            .filter(|(_, line)| is_router(line))
+            .for_each(|(pid, _)| processes::kill(pid, signal));
     }
 
     /// Waits until one host that is `wanted` has both addresses and no other has any, and returns its place.
@@ -227,7 +229,7 @@ fn a_restarting_agent_keeps_the_addresses(routers: &mut Routers<'_>, holder: usi
     node.start_agent();
     node.flags = usual;
     routers.move_to(holder);
-    dev::kill(routers.cluster.nodes[holder].pid(), "TERM");
+    processes::kill(routers.cluster.nodes[holder].pid(), "TERM");
     routers.shows(holder, "restarting", "");
     routers.cluster.nodes[holder].stop();
     routers.cluster.nodes[holder].start_agent();
@@ -273,7 +275,7 @@ fn routers_go_on_without_controllers(routers: &mut Routers<'_>, lan: &Lan, gatew
     let mut hung = Vec::new();
     let mut holder = routers.holder(|_| true);
     for _ in 0..2 {
-        dev::kill(routers.cluster.nodes[holder].pid(), "STOP");
+        processes::kill(routers.cluster.nodes[holder].pid(), "STOP");
         hung.push(holder);
         holder = routers.holder(|next| !hung.contains(&next));
         routers.serves("hung agent");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::node::Node;
-use itest::{dev, programs, wait};
+use itest::{programs, wait};
 
 use super::HELLO;
 use crate::SOON;
@@ -85,7 +85,7 @@ fn a_cluster_refuses_more_routes_than_its_limit() {
             (0..count).map(|n| format!("--route=h{n}.s{service}.test=80,tls=off")).collect();
         let line =
             format!("service create --detach --replicas 0 --name s{service} {} {HELLO}", routes.join(" "));
-        programs::output(&mut dev::ctl(&host, dir.path(), &line.split(' ').collect::<Vec<_>>()))
+        programs::output(&mut itest::ctl::ctl(&host, dir.path(), &line.split(' ').collect::<Vec<_>>()))
     };
     for service in 0..100 {
         let output = create(service, 50);

@@ -4,7 +4,7 @@ use itest::cluster::Cluster;
 use itest::controllers::Controllers;
 use itest::ctl::text;
 use itest::host::Lan;
-use itest::{dev, programs};
+use itest::programs;
 
 use super::{Browser, HELLO, certificate, ctl, refusal, self_signed};
 
@@ -77,7 +77,7 @@ fn a_limited_user_gets_neither_the_host_nor_the_key_of_another_service() {
     controller.ctl(&["user", "create", "dora", "--role", "viewer", "--out", &bundle.display().to_string()]);
     controller.ctl(&["user", "role", "dora", "operator", "--service", "blog*"]);
     let dora = |route: &str| {
-        let mut ctl = dev::ctl(
+        let mut ctl = itest::ctl::ctl(
             &host,
             root,
             &["service", "create", "--detach", "--name", "blog", "--route", route, HELLO],
@@ -96,7 +96,7 @@ fn a_limited_user_gets_neither_the_host_nor_the_key_of_another_service() {
     {
         let route = format!("blog.shop.test=80,{option}");
         let mut ctl =
-            dev::ctl(&host, root, &["service", "update", "--detach", "--route-add", &route, "blog"]);
+            itest::ctl::ctl(&host, root, &["service", "update", "--detach", "--route-add", &route, "blog"]);
         let (exit, said) =
             crate::failure(&programs::output(ctl.env("ROADSTEAD_CONFIG", bundle.join("config.json"))));
         assert!(exit == 8 && said.contains(rule), "{said}");

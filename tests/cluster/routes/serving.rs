@@ -7,7 +7,7 @@ use itest::cluster::Cluster;
 use itest::ctl::text;
 use itest::host::{Host, Lan};
 use itest::node::Node;
-use itest::{dev, programs, wait};
+use itest::{dev, processes, programs, wait};
 
 use super::{Browser, HELLO, certificate, ctl, refusal};
 use crate::SOON;
@@ -17,7 +17,7 @@ const SHOP: &str = "https://shop.test/";
 /// The process IDs of the routers of the agents below `root`.
 fn routers(root: &Path) -> Vec<u32> {
     let is_router = |line: &[String]| matches!(line, [_, word, socket] if word == "router" && Path::new(socket).starts_with(root));
-    dev::processes().filter(|(_, line)| is_router(line)).map(|(pid, _)| pid).collect()
+    processes::processes().filter(|(_, line)| is_router(line)).map(|(pid, _)| pid).collect()
 }
 
 #[track_caller]
@@ -117,7 +117,7 @@ fn every_node_serves_a_route_through_updates_and_restarts() {
     });
     assert_eq!(routers(root), running, "routers outlive their agents");
     under_load(&browser, &hosts, || upgrade(&mut cluster, &hosts[2], root));
-    routers(root).iter().for_each(|pid| dev::kill(*pid, "KILL"));
+    routers(root).iter().for_each(|pid| processes::kill(*pid, "KILL"));
     hosts.iter().for_each(|node| drop(browser.sees(node, SHOP, "HTTP/2 200")));
 
     ctl(&cluster, "node update --label-add edge=yes n1");

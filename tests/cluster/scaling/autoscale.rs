@@ -103,7 +103,7 @@ fn dockers_client_keeps_the_policies_and_nobody_scales_by_hand() {
         command.args(line.split(' ')).env("DOCKER_CONFIG", dev.root().join("docker"));
         command
     };
-    let ctl = |line: &str| itest::dev::ctl(&host, dev.root(), &line.split(' ').collect::<Vec<_>>());
+    let ctl = |line: &str| itest::ctl::ctl(&host, dev.root(), &line.split(' ').collect::<Vec<_>>());
     let policy = "min=1,max=5,cpu=70%,scale-down-delay=1h";
     let create = format!(
         "service create --name web --replicas 2 --autoscale {policy} --update-canary 1 roadstead/hello"

@@ -8,7 +8,7 @@ use itest::cluster::Cluster;
 use itest::controllers::Controllers;
 use itest::disk::Disk;
 use itest::host::{Host, Lan};
-use itest::{dev, programs, wait};
+use itest::{programs, wait};
 use serde_json::Value;
 
 use super::{nodes, text};
@@ -16,7 +16,8 @@ use super::{nodes, text};
 /// The containers that run on a host, as its own agent says.
 fn containers(host: &Host, root: &Path, node: &str) -> Result<usize, String> {
     let socket = root.join(node).join("run/agent.sock").display().to_string();
-    let output = programs::output(&mut dev::ctl(host, root, &["--agent-socket", &socket, "ps", "--quiet"]));
+    let output =
+        programs::output(&mut itest::ctl::ctl(host, root, &["--agent-socket", &socket, "ps", "--quiet"]));
     let said = programs::said(&output);
     if output.status.success() { Ok(said.lines().count()) } else { Err(said) }
 }
@@ -31,7 +32,7 @@ fn a_node_that_is_removed_ends_its_tasks_and_keeps_what_is_its_own() {
     cluster.ctl(&["service", "create", "--name", "web", "--replicas", "4", &image]);
     let socket = dir.path().join("n1/run/agent.sock").display().to_string();
     let own = ["--agent-socket", &socket, "run", "--detach", "--name", "own", &image];
-    programs::succeed(&mut dev::ctl(&hosts[1], dir.path(), &own));
+    programs::succeed(&mut itest::ctl::ctl(&hosts[1], dir.path(), &own));
     assert_eq!(containers(&hosts[1], dir.path(), "n1"), Ok(3));
     let ended = |how: &str| {
         wait::until(how, crate::SOON, || match containers(&hosts[1], dir.path(), "n1")? {
@@ -86,7 +87,7 @@ fn tasks_of_a_node_that_vanishes_with_the_leader_are_replaced() {
     // From a host that stays.
     let ask = |arguments: &[&str]| -> Result<Value, String> {
         let line = [arguments, &["--output", "json"]].concat();
-        let output = programs::output(&mut dev::ctl(&hosts[3], dir.path(), &line));
+        let output = programs::output(&mut itest::ctl::ctl(&hosts[3], dir.path(), &line));
         serde_json::from_slice(&output.stdout).map_err(|_| programs::said(&output))
     };
     let leader = group.leader();

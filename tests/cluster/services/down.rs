@@ -3,7 +3,7 @@
 use itest::cluster::Cluster;
 use itest::ctl::text;
 use itest::host::Lan;
-use itest::{dev, programs, wait};
+use itest::{processes, programs, wait};
 
 use crate::SOON;
 
@@ -53,7 +53,7 @@ fn tasks_are_stopped_with_their_host_and_there_again_after_its_boot() {
     let mut command = hosts[0].command(programs::ours("agent"));
     command.arg("--data-dir").arg(folder.join("data")).arg("--run-dir").arg(folder.join("run"));
     programs::succeed(command.arg("shutdown"));
-    let containers = dev::processes().filter(|(_, line)| line.iter().any(|word| word == traps)).count();
+    let containers = processes::processes().filter(|(_, line)| line.iter().any(|word| word == traps)).count();
     assert_eq!(containers, 0, "they have ended with it");
 
     cluster.nodes[0].stop();

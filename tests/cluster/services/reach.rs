@@ -5,7 +5,8 @@ use std::net::TcpStream;
 use std::process::Stdio;
 
 use itest::cluster::Cluster;
-use itest::{dev, host::Lan};
+use itest::host::Lan;
+use itest::processes;
 
 use super::text;
 
@@ -28,7 +29,7 @@ fn a_task_of_another_host_is_reached_by_its_name() {
     ctl(&["cp", &format!("{name}:/sent"), &got.display().to_string()]);
     assert_eq!(std::fs::read_to_string(got).expect("it was copied"), "there and back");
 
-    let mut command = dev::ctl(&hosts[0], dir.path(), &["port-forward", &name, "0:80"]);
+    let mut command = itest::ctl::ctl(&hosts[0], dir.path(), &["port-forward", &name, "0:80"]);
     let mut forward = command.stdout(Stdio::piped()).spawn().expect("ctl starts");
     let mut line = String::new();
     BufReader::new(forward.stdout.take().expect("a pipe")).read_line(&mut line).expect("text");
@@ -42,7 +43,7 @@ fn a_task_of_another_host_is_reached_by_its_name() {
     });
     let answer = answer.join().expect("an answer");
     assert!(answer.contains(&text(far, "id")), "{answer}");
-    dev::kill(forward.id(), "INT");
+    processes::kill(forward.id(), "INT");
     assert!(forward.wait().expect("it is our child").success());
     assert!(ctl(&["logs", &name]).contains("GET / 200"));
 

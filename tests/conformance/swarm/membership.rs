@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use itest::dev::{kill, processes_of};
 use itest::host::{Host, Lan};
+use itest::processes::{kill, processes_of};
+use itest::programs;
 use itest::solo::Solo;
-use itest::wait::SOON;
-use itest::{programs, wait};
+use itest::wait::{self, SOON};
 
 use super::{client, words};
 use crate::{Docker, scratch};

@@ -5,7 +5,7 @@
 use std::process::{Child, Command, Stdio};
 
 use itest::host::Host;
-use itest::{image, programs, wait};
+use itest::{image, processes, programs, wait};
 use nix::sys::ptrace;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
@@ -130,7 +130,7 @@ fn a_number_that_is_another_processs_by_now_is_not_the_containers() {
     let out = dir.path().join("out");
     std::fs::write(&mine, "from outside").expect("the test's directory is writable");
     let held = Held::thread(field.solo.agent_pid(), "keeper-events");
-    itest::dev::kill(pid, "KILL");
+    processes::kill(pid, "KILL");
     wait::until("the keeper has reaped it", SOON, || {
         if std::path::Path::new(&format!("/proc/{pid}")).exists() { Err(pid.to_string()) } else { Ok(()) }
     });

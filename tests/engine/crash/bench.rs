@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use itest::dev::{kill, processes_of};
 use itest::host::Host;
+use itest::processes::{kill, processes_of};
 use itest::solo::Solo;
 use itest::trace::Seen;
 use itest::{inventory, programs, wait};
 
-use super::kill_before;
 use super::verb::{Fate, NAME, Outcome, RUN, Side, Verb, containers, upper};
-use super::whole;
+use super::{kill_before, whole};
 
 /// Descriptors of a keeper without containers, with ten connections of an agent. Many agents die before one keeper.
 const DESCRIPTORS: usize = 48;

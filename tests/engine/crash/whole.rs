@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use itest::host::Host;
-use itest::inventory;
+use itest::{inventory, processes};
 use serde_json::Value;
 
 /// Digits of an id that all names share.
@@ -99,7 +99,7 @@ pub(super) fn unreaped(parent: u32) -> Vec<String> {
         let mut words = rest.split_whitespace();
         Some((words.next()?.to_owned(), words.next()?.parse::<u32>().ok()?))
     };
-    let processes = itest::dev::processes().map(|(pid, _)| pid);
+    let processes = processes::processes().map(|(pid, _)| pid);
     let ended = processes.filter(|pid| state(*pid).is_some_and(|(state, of)| state == "Z" && of == parent));
     ended.map(|pid| format!("process {pid} has ended and is not reaped")).collect()
 }

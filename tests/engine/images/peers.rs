@@ -5,7 +5,7 @@ use std::process::Command;
 
 use itest::host::Host;
 use itest::solo::Solo;
-use itest::{programs, wait};
+use itest::{processes, programs, wait};
 
 use super::{digest_of, load, settles, text};
 use crate::scratch;
@@ -196,7 +196,7 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        itest::dev::kill(self.process.id(), "TERM");
+        processes::kill(self.process.id(), "TERM");
         // The test has failed if it does not end.
         let _ = self.process.wait();
     }

@@ -5,8 +5,8 @@ use proto::v1::image_trust_server::ImageTrust;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
+use super::login;
 use crate::Api;
-use crate::push::login;
 
 #[tonic::async_trait]
 impl ImageTrust for Api {

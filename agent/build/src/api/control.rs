@@ -12,9 +12,9 @@ use buildkit::{Replies, Timestamp, header};
 use futures::{StreamExt as _, stream};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::capabilities::{version, worker};
 use super::records;
 use crate::builder::Builder;
+use crate::capabilities::{version, worker};
 use crate::error::Error;
 use crate::operator::{self, Operator};
 

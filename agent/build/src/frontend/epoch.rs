@@ -3,7 +3,8 @@
 use agent_engine::files::FileKind;
 
 use super::context::{Contexts, Project};
-use crate::error::{Invalid, Result};
+use crate::epoch::{NAME, OF_CONTEXT, parse};
+use crate::error::Result;
 use crate::graph::{Graph, Kind, Output, reachable};
 use crate::language::lines::Dockerfile;
 use crate::language::stages::globals;
@@ -11,22 +12,6 @@ use crate::options::Options;
 use crate::plan::Origin;
 use crate::select::walk;
 use crate::snapshot::Snapshot;
-
-pub(crate) const NAME: &str = "SOURCE_DATE_EPOCH";
-/// The value that asks for the time of the build context.
-pub(crate) const OF_CONTEXT: &str = "context";
-
-/// Seconds since 1970; an empty value is none.
-pub(crate) fn parse(text: &str) -> Result<Option<i64>> {
-    match text.parse::<u32>() {
-        Ok(seconds) => Ok(Some(seconds.into())),
-        Err(_) if text.is_empty() => Ok(None),
-        Err(_) => {
-            let reason = format!("use seconds since 1970, or {OF_CONTEXT}");
-            Err(Invalid::Value { what: NAME.to_owned(), text: text.to_owned(), reason }.into())
-        }
-    }
-}
 
 /// Sets the build's epoch, and returns the options in which the argument is that number.
 pub(super) async fn resolve(contexts: Contexts<'_>, project: &Project, file: &Dockerfile) -> Result<Options> {

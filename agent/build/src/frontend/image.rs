@@ -10,8 +10,8 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::SetOnce;
 
+use super::server::Gateway;
 use super::{Bridge, Inputs};
-use crate::api::Gateway;
 use crate::error::{Failure, Invalid, Result};
 use crate::options::Options;
 use crate::solve::container::{Container, read_frame};

@@ -7,7 +7,6 @@ use agent_engine::image::Platform;
 use serde_json::json;
 
 use super::{Config, Planner, source};
-use crate::frontend::epoch;
 use crate::graph::Edge;
 use crate::language::command::{self, Command, Line};
 use crate::language::lines::{Instruction, Keyword, parse};
@@ -181,7 +180,7 @@ impl Planner<'_> {
             let value =
                 given.or_else(|| self.input.given(&name)).or_else(|| stage.arguments.remove(&name)?);
             // A context that has a time has replaced this value by now.
-            let value = value.filter(|value| name != epoch::NAME || value != epoch::OF_CONTEXT);
+            let value = value.filter(|value| name != crate::epoch::NAME || value != crate::epoch::OF_CONTEXT);
             line += &value.as_ref().map_or_else(|| format!(" {name}"), |value| format!(" {name}={value}"));
             self.plan.arguments.insert(name.clone(), value.clone().unwrap_or_default());
             stage.arguments.insert(name, value);

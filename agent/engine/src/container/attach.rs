@@ -11,13 +11,14 @@ use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::context::Context;
 use super::event::Announcer;
 use super::life::Phase;
 use super::record::Entry;
-use super::{ContainerEventKind, ContainerState, WindowSize};
+use super::{ContainerEventKind, WindowSize};
 use crate::EngineError;
-use crate::context::Context;
 use crate::keeper::Keeper;
+use crate::state::ContainerState;
 
 /// So many may wait for one container's start.
 const MAX_PENDING: usize = 16;

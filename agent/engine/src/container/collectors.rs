@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use agent_runtime::log::MAX_PIECE;
@@ -15,12 +16,12 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::context::Context;
 use crate::container::collector::delivery::Delivery;
 use crate::container::collector::{Plan, Source};
 use crate::container::logging;
 use crate::container::logs::{self, LogEntry, LogOptions};
 use crate::container::record::Entry;
-use crate::context::Context;
 use crate::{EngineConfig, EngineError};
 
 /// A container that is removed waits for its last lines until none has been delivered for this long.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use agent_base::now_ms;
 
+use super::context::Context;
 use super::event::Announcer;
 use super::health::Healthcheck;
 use super::isolation::{NetworkMode, OnHost};
@@ -19,17 +20,14 @@ use super::{
     ContainerConfig, ContainerEventKind, MEMORY_MINIMUM, files, fleeting, identity, propagation, restart,
     sharing, signal, spec, user,
 };
-use crate::EngineConfig;
-use crate::EngineError;
 use crate::blocking::blocking;
-use crate::context::Context;
 use crate::host::Host;
-use crate::image::Images;
-use crate::image::{Admitted, Hold, Image, Platform, Reference};
+use crate::image::{Admitted, Hold, Image, Images, Platform, Reference};
 use crate::keeper::Keeper;
 use crate::network::Network;
 use crate::records::{Durability, MAX_VALUE};
 use crate::snapshot::Snapshots;
+use crate::{EngineConfig, EngineError};
 
 /// What a record may still grow by, in bytes: times, an exit, an error.
 const LATER: usize = 8 * 1024;

@@ -10,10 +10,9 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-use super::ContainerConfig;
-use super::files::{self, BOUND};
+use super::{ContainerConfig, files};
 use crate::EngineError;
-use crate::files::changes::{Layers, shows_through};
+use crate::files::changes::{BOUND, Layers, shows_through};
 use crate::files::stubs;
 use crate::snapshot::Mounts;
 

@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use agent_base::events::{Events, Subject};
 use agent_runtime::keeper::Exit;
 use tokio::sync::broadcast;
 
+use super::context::Context;
 use super::mount::{Kind, Mount};
 use super::record::{Entry, Record};
-use crate::context::Context;
 use crate::network::networks::Networks;
-use agent_base::events::Events;
-use agent_base::events::Subject;
 
 /// Events a subscriber may be behind before it loses the oldest.
 const EVENTS: usize = 4096;

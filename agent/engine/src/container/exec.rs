@@ -10,6 +10,7 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
+use agent_base::now_ms;
 use agent_runtime::container::{ContainerSpec, ExecSpec, SeccompPolicy};
 use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
@@ -20,20 +21,19 @@ use tokio::sync::watch;
 
 use super::admit::Further;
 use super::attach::Attachment;
+use super::context::Context;
 use super::event::Announcer;
 use super::plug::Networking;
 use super::record::{Entry, Record, short};
 use super::registry::Registry;
 use super::spec::{self, Place};
-use super::{ContainerEventKind, ContainerState, WindowSize, secret_env, user};
-use crate::EngineConfig;
-use crate::EngineError;
+use super::{ContainerEventKind, WindowSize, secret_env, user};
 use crate::attestor::Attestor;
 use crate::blocking::blocking;
-use crate::context::Context;
 use crate::keeper::Keeper;
 use crate::snapshot::Snapshots;
-use agent_base::now_ms;
+use crate::state::ContainerState;
+use crate::{EngineConfig, EngineError};
 
 /// So many ends are remembered.
 const MAX_ENDED: usize = 512;

@@ -7,10 +7,7 @@ use std::path::Path;
 
 use super::isolation::Names;
 use crate::EngineError;
-
-/// The files and where they appear in the container.
-pub(crate) const BOUND: [(&str, &str); 3] =
-    [("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf")];
+use crate::files::changes::BOUND;
 
 /// Makes the state directory, which only root may enter.
 pub(crate) fn make_dir(dir: &Path) -> Result<(), EngineError> {

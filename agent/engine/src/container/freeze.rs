@@ -14,12 +14,12 @@ use tokio::sync::{MutexGuard, OwnedRwLockReadGuard, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::ContainerState;
 use super::mount::Kind;
 use super::record::Entry;
 use super::registry::Registry;
 use crate::blocking::blocking;
 use crate::locks::Locks;
+use crate::state::ContainerState;
 use crate::{EngineConfig, EngineError};
 
 /// A signal waits this long for the thaw. Then the work is aborted, so that a store that hangs does not block a stop.

@@ -9,6 +9,7 @@ use agent_runtime::container::ContainerSpec;
 use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
 
+use super::context::Context;
 use super::event::Announcer;
 use super::isolation::real_time;
 use super::mounting::Mounter;
@@ -18,13 +19,11 @@ use super::record::{Entry, Record};
 use super::registry::Registry;
 use super::spec::{self, Place};
 use super::{ContainerEventKind, create, etc_layer, files, memory_file, secret_env, sharing};
-use crate::EngineConfig;
-use crate::EngineError;
 use crate::attestor::Attestor;
 use crate::blocking::blocking;
-use crate::context::Context;
 use crate::keeper::Keeper;
 use crate::snapshot::Snapshots;
+use crate::{EngineConfig, EngineError};
 
 /// The steps of a start and what each took, in microseconds.
 pub(crate) type Timings = Vec<(String, u64)>;

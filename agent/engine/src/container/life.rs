@@ -17,8 +17,9 @@ use agent_runtime::keeper::Exit;
 use serde::{Deserialize, Serialize};
 
 use super::restart::{self, End, RestartPolicy, Restarts};
-use super::{ContainerEventKind, ContainerState, StopOptions};
+use super::{ContainerEventKind, StopOptions};
 use crate::records::Durability;
+use crate::state::ContainerState;
 
 #[cfg(test)]
 mod tests;

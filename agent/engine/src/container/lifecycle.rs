@@ -5,25 +5,24 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_base::now_ms;
-use agent_base::problems;
+use agent_base::{now_ms, problems};
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedRwLockReadGuard, SetOnce};
 
 use super::collectors::Collectors;
+use super::context::Context;
 use super::event::Announcer;
 use super::freeze::Freezer;
 use super::health::Health;
-use super::launch::Launcher;
-use super::launch::Timings;
+use super::launch::{Launcher, Timings};
 use super::life::{Action, Event};
 use super::probe::Probes;
 use super::record::Entry;
 use super::registry::Registry;
 use super::remove::Teardown;
 use super::stop::Signals;
-use super::{ContainerEventKind, ContainerState, StopOptions};
-use crate::context::Context;
+use super::{ContainerEventKind, StopOptions};
+use crate::state::ContainerState;
 use crate::{EngineError, Exit};
 
 /// Docker's exit code for a start that failed, unless the program is missing or not executable.

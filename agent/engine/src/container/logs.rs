@@ -14,10 +14,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::Stream;
 
-use super::ContainerState;
 use super::life::Life;
 use super::record::Entry;
 use crate::EngineError;
+use crate::state::ContainerState;
+use reader::Reader;
+use wake::Wake;
 
 mod archive;
 mod cursor;
@@ -36,10 +38,8 @@ mod window;
 pub(crate) use archive::LogArchive;
 pub use archive::LogRetention;
 pub use merge::{LogQuery, LogSink};
-use reader::Reader;
 pub use task_log::{TaskLog, TaskOrigin};
 pub use tasks::TaskLogReader;
-use wake::Wake;
 
 /// Which part of a log.
 #[derive(Debug, Clone, Copy, Default)]

@@ -14,21 +14,17 @@ use agent_runtime::detached::{self, Propagation, ReadOnly};
 use oci_spec::runtime::{Mount as OciMount, MountBuilder};
 use rustix::fs::FileType;
 
+use super::context::Context;
 use super::mount::{self, Kind, Mount, Spread};
 use super::record::{MountedImage, Record};
 use super::registry::Registry;
 use super::{ContainerConfig, propagation, source};
-use crate::EngineConfig;
-use crate::EngineError;
 use crate::blocking::blocking;
-use crate::context::Context;
-use crate::image::Images;
-use crate::image::{Image, Reference};
+use crate::image::{Image, Images, Reference};
 use crate::records::Durability;
-use crate::snapshot::Snapshots;
-use crate::snapshot::view;
-use crate::volume::Volumes;
-use crate::volume::{self, VolumeConfig};
+use crate::snapshot::{Snapshots, view};
+use crate::volume::{self, VolumeConfig, Volumes};
+use crate::{EngineConfig, EngineError};
 
 /// Marks the mount of a volume that stands for a folder of a Compose project. As under Compose, a missing one is created.
 const PROJECT_PATH_LABEL: &str = "roadstead.project-path";

@@ -6,19 +6,18 @@ use std::sync::Arc;
 
 use agent_runtime::process;
 
+use super::context::Context;
 use super::files::Named;
 use super::isolation::NetworkMode;
 use super::ports::Ports;
 use super::record::{Entry, Record};
 use super::registry::Registry;
-use crate::EngineConfig;
-use crate::EngineError;
 use crate::blocking::blocking;
-use crate::context::Context;
 use crate::image::Images;
 use crate::network::Network;
 use crate::network::interface::{Interface, way_out};
 use crate::network::networks::Networks;
+use crate::{EngineConfig, EngineError};
 
 /// Containers that use the network of one that uses the network of one ...
 const CHAIN: usize = 8;

@@ -8,16 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use agent_base::problems;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::context::Context;
 use super::record::Entry;
 use super::registry::Registry;
 use super::{ContainerConfig, PortMapping, Protocol};
-use crate::EngineConfig;
-use crate::EngineError;
-use crate::context::Context;
 use crate::image::Image;
-use crate::network::Network;
 use crate::network::networks::Networks;
-use crate::network::{NetworkError, PublishedPort};
+use crate::network::{Network, NetworkError, PublishedPort};
+use crate::{EngineConfig, EngineError};
 
 /// Reads `80`, `80/tcp` or `53/udp`; what an image says otherwise exposes nothing.
 pub(super) fn exposed(text: &str) -> Option<(u16, Protocol)> {

@@ -4,19 +4,20 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use agent_base::now_ms;
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
+use super::ContainerEventKind;
+use super::context::Context;
 use super::event::Announcer;
 use super::exec::{ExecConfig, Execs};
 use super::health::{Check, HealthResult, HealthStatus, MAX_OUTPUT, early_pause};
 use super::record::Entry;
 use super::registry::Registry;
-use super::{ContainerEventKind, ContainerState};
-use crate::context::Context;
 use crate::records::Durability;
+use crate::state::ContainerState;
 use crate::{Attachment, EngineError};
-use agent_base::now_ms;
 
 /// Bytes in front of each piece of output.
 const FRAME_HEAD: usize = 8;

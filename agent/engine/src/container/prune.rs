@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ContainerState;
 use super::lifecycle::Lifecycle;
 use super::record::Entry;
 use super::registry::Registry;
 use crate::snapshot::Snapshots;
+use crate::state::ContainerState;
 
 /// Which of those that do not run are removed; all of it must hold.
 #[derive(Debug, Clone, Default)]

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
+use agent_base::counted::{Counted, Guard};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -14,10 +15,10 @@ use tokio_util::sync::CancellationToken;
 use super::health::Health;
 use super::life::{Life, Phase};
 use super::user::Identity;
-use super::{Container, ContainerConfig, ContainerState, MemoryFile};
+use super::{Container, ContainerConfig, MemoryFile};
 use crate::snapshot::{DiffId, IdRange, Mounts};
+use crate::state::ContainerState;
 use crate::{EngineConfig, EngineError};
-use agent_base::counted::{Counted, Guard};
 
 /// First host id of the first container.
 const FIRST_ID: u32 = 1 << 20;

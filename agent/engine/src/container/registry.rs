@@ -14,11 +14,12 @@ use parking_lot::{Mutex, MutexGuard};
 use super::life::{Action, Event, Facts, Refusal};
 use super::mount::Kind;
 use super::record::{Entry, RANGES, Record, short};
-use super::{ContainerState, fleeting, identity};
+use super::{fleeting, identity};
 use crate::blocking::blocking;
 use crate::content::Digest;
 use crate::image::{InUse, Reference, User};
 use crate::records::{Durability, Records, Table};
+use crate::state::ContainerState;
 use crate::{EngineConfig, EngineError};
 
 /// All containers, in memory and on disk.

@@ -7,6 +7,7 @@ use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
 
 use super::collectors::Collectors;
+use super::context::Context;
 use super::event::Announcer;
 use super::life::{Event, Phase};
 use super::logs::LogArchive;
@@ -16,15 +17,13 @@ use super::ports::Ports;
 use super::record::Entry;
 use super::registry::Registry;
 use super::{ContainerEventKind, files};
-use crate::EngineConfig;
-use crate::EngineError;
 use crate::blocking::blocking;
-use crate::context::Context;
 use crate::image::Images;
 use crate::keeper::Keeper;
 use crate::network::networks::Networks;
 use crate::records::Durability;
 use crate::snapshot::Snapshots;
+use crate::{EngineConfig, EngineError};
 
 /// Takes containers apart.
 #[derive(Debug)]

@@ -10,14 +10,13 @@ use oci_spec::runtime::{
     LinuxCpu, LinuxIdMappingBuilder, LinuxMemory, LinuxPidsBuilder, LinuxResources, MountBuilder, Spec, User,
 };
 
-use super::ContainerConfig;
 use super::isolation::{NetworkMode, OnHost};
 use super::record::Record;
-use super::{Limits, files};
+use super::{ContainerConfig, Limits};
 use crate::EngineError;
+use crate::files::changes;
 use crate::network::SETTINGS;
-use crate::snapshot::IdRange;
-use crate::snapshot::Mounts;
+use crate::snapshot::{IdRange, Mounts};
 
 /// One CPU's time is shared out in periods of this many microseconds.
 const CPU_PERIOD: u64 = 100_000;
@@ -156,7 +155,7 @@ pub(crate) fn merge_environment(lists: &[&[String]]) -> Vec<String> {
 
 fn bind_files(oci: &mut Spec, place: &Place) -> Result<(), oci_spec::OciSpecError> {
     let mut mounts = oci.mounts().clone().unwrap_or_default();
-    let bound: &[_] = if place.has_etc_layer { &[("hostname", HOSTNAME_MOUNT)] } else { &files::BOUND };
+    let bound: &[_] = if place.has_etc_layer { &[("hostname", HOSTNAME_MOUNT)] } else { &changes::BOUND };
     for &(name, destination) in bound {
         let mut options = ["bind", "rprivate", "nosuid", "nodev"].map(str::to_owned).to_vec();
         options.extend(place.has_etc_layer.then(|| "ro".to_owned()));

@@ -7,16 +7,16 @@ use agent_runtime::cgroup::Cgroup;
 use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
 
+use super::ContainerEventKind;
+use super::context::Context;
 use super::event::Announcer;
 use super::life::{Event, SIGKILL};
 use super::record::Entry;
 use super::registry::Registry;
-use super::{ContainerEventKind, ContainerState};
-use crate::EngineConfig;
 use crate::blocking::blocking;
-use crate::context::Context;
 use crate::keeper::Keeper;
-use crate::{EngineError, Exit};
+use crate::state::ContainerState;
+use crate::{EngineConfig, EngineError, Exit};
 
 /// Between the stop signal and SIGKILL when nobody says how long.
 const DEFAULT_GRACE: Duration = container_spec::defaults::STOP_GRACE;

@@ -3,10 +3,11 @@
 use std::io::Write;
 use std::sync::Arc;
 
+use agent_base::caller::Caller;
+
 use super::Engine;
 use crate::EngineError;
 use crate::blocking::blocking;
-use crate::container::ContainerState;
 use crate::container::commit::{Instruction, configure};
 use crate::container::life::Event;
 use crate::container::record::Entry;
@@ -14,7 +15,7 @@ use crate::content::Digest;
 use crate::files::changes::{self, Layers};
 use crate::files::{Change, FilesError, Rewrite, layer};
 use crate::image::{NewImage, Platform, PullError, Reference};
-use agent_base::caller::Caller;
+use crate::state::ContainerState;
 
 /// How an image is made of a container.
 #[derive(Debug, Clone)]

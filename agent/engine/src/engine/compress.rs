@@ -9,10 +9,10 @@ use agent_base::opaque::Opaque;
 use agent_runtime::log::Layout;
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::container::context::Context;
 use crate::container::logging;
 use crate::container::logs::packed;
 use crate::container::record::Entry;
-use crate::context::Context;
 
 /// Between two looks.
 const ROUND: Duration = Duration::from_secs(2);

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use crate::container::attach::Streams;
 use crate::container::collectors::Collectors;
+use crate::container::context::Context;
+use crate::container::copy::Copier;
 use crate::container::create::Creator;
 use crate::container::event::Announcer;
 use crate::container::exec::Execs;
@@ -16,8 +18,6 @@ use crate::container::ports::Ports;
 use crate::container::probe::Probes;
 use crate::container::remove::Teardown;
 use crate::container::stop::Signals;
-use crate::context::Context;
-use crate::files::view::Copier;
 use crate::locks::Locks;
 use crate::recovery::Recovery;
 

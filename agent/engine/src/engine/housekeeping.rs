@@ -10,15 +10,15 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use agent_base::now_ms;
 use agent_base::opaque::Opaque;
 use tokio::sync::{Notify, watch};
 
 use crate::EngineError;
 use crate::config::ImageGc;
+use crate::container::context::Context;
 use crate::content::Digest;
-use crate::context::Context;
 use crate::image::Reference;
-use agent_base::now_ms;
 
 /// Between two collections, however little happens.
 const AT_LEAST_EVERY: Duration = Duration::from_secs(12 * 60 * 60);

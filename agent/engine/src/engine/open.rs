@@ -8,11 +8,11 @@ use super::boot::{self, Boots};
 use super::duties::Duties;
 use super::{Engine, compress, housekeeping};
 use crate::blocking::blocking;
+use crate::container::context::Context;
 use crate::container::life::Event;
 use crate::container::logs::LogArchive;
 use crate::container::record::Entry;
 use crate::container::remove::end_cgroup;
-use crate::context::Context;
 use crate::recovery::{Lost, Recovery};
 use crate::{EngineConfig, EngineError, Swept};
 

@@ -19,7 +19,10 @@ use rustix::io::Errno;
 use super::FilesError;
 use super::pack::PackError;
 use super::root::{child, place};
-use crate::container::files::BOUND;
+
+/// The files and where they appear in the container.
+pub(crate) const BOUND: [(&str, &str); 3] =
+    [("hosts", "/etc/hosts"), ("hostname", "/etc/hostname"), ("resolv.conf", "/etc/resolv.conf")];
 
 /// Directories inside each other. Each is a descriptor that is open meanwhile.
 const DEPTH: usize = 900;

@@ -2,10 +2,14 @@
 //! with this value, so a caller that goes away takes it along.
 
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use bytes::Bytes;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{CWD, Mode, OFlags, openat};
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -13,7 +17,6 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
 use super::job::{Job, MAX_FRAME, Tag, Work, encode};
-use super::view::Target;
 use super::{Copied, FileInfo, FilesError};
 
 /// What a helper says.
@@ -96,5 +99,41 @@ impl Session {
             Tag::Done => serde_json::from_slice(&payload).map(CopyStep::Done).map_err(unclear),
             Tag::Failed => Err(serde_json::from_slice(&payload).map_err(unclear)?),
         }
+    }
+}
+
+/// What a helper starts with.
+#[derive(Debug)]
+pub(crate) struct Target {
+    /// Marks the root directory.
+    pub(crate) root: OwnedFd,
+    /// The process it was taken from.
+    pub(crate) process: OwnedFd,
+    /// Whether that one has a user namespace of its own.
+    pub(crate) own_users: bool,
+    /// Where in memory is mounted what is there for this look alone.
+    pub(crate) fleeting: Vec<PathBuf>,
+}
+
+impl Target {
+    /// Takes it from the process `pid`, which must belong to the container `id`.
+    pub(crate) fn of(pid: i32, id: &str) -> Result<Target, FilesError> {
+        let gone = || FilesError::helper("the container has exited");
+        let failed = |what: &'static str| move |fault| FilesError::helper(format!("{what}: {fault}"));
+        let number = Pid::from_raw(pid).ok_or_else(gone)?;
+        let process = pidfd_open(number, PidfdFlags::empty()).map_err(|_| gone())?;
+        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let root = openat(CWD, format!("/proc/{pid}/root"), flags, Mode::empty()).map_err(|_| gone())?;
+        let is_inside = agent_runtime::cgroup::is_of_container(pid, id);
+        let users = std::fs::metadata(format!("/proc/{pid}/ns/user")).map_err(|_| gone())?;
+        let ours = std::fs::metadata("/proc/self/ns/user").map_err(failed("look at /proc/self/ns/user"))?;
+        // As long as the process lives nobody else has its number, so all of the above was about that very one.
+        let mut ended = [PollFd::new(&process, PollFlags::IN)];
+        let now = Timespec { tv_sec: 0, tv_nsec: 0 };
+        if poll(&mut ended, Some(&now)).is_ok_and(|count| count > 0) || !is_inside {
+            return Err(gone());
+        }
+        let own_users = (users.dev(), users.ino()) != (ours.dev(), ours.ino());
+        Ok(Target { root, process, own_users, fleeting: Vec::new() })
     }
 }

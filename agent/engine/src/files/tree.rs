@@ -6,6 +6,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 
+use agent_image::chunks;
 use bytes::Bytes;
 use rustix::fs::{CWD, Dir, Mode, OFlags, fstat, openat};
 use rustix::io::Errno;
@@ -13,7 +14,6 @@ use tokio::sync::mpsc;
 
 use super::root::{Root, info, link_text, reopen};
 use super::{FileInfo, FileKind, FilesError};
-use agent_image::chunks;
 
 /// Links on the way to one path.
 const MAX_LINKS: usize = 40;

@@ -4,8 +4,8 @@ use super::{
     Availability, DISKS, Feature, MAPPED, MEMORY, QUOTAS, RESERVATIONS, SWAP, USERS, WEIGHTS, feature,
 };
 
-pub(super) const HOST_NAMESPACES: &str = "access to the host's processes";
-pub(super) const HOST_NETWORK: &str = "access to the host's interfaces";
+pub(crate) const HOST_NAMESPACES: &str = "access to the host's processes";
+pub(crate) const HOST_NETWORK: &str = "access to the host's interfaces";
 
 const LACKS: [(&str, &str); 7] = [
     ("root", "the agent is rootless: it runs alone or in `ctl dev`, and joins no other cluster"),

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::driver::Store;
 use super::{Record, VolumeConfig, VolumeError, Volumes, blocking, directory};
-use crate::container::mount::{Kind, Mount};
 use crate::records::Durability;
+use container_spec::mount::{Kind, Mount};
 
 /// Says whose data a volume holds. It is on the disk, so it holds also before the agent has heard from a controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::is_distributed;
 use crate::content::Digest;
+use crate::store::is_distributed;
 use crate::{Images, PullError, Reference};
 
 /// Which distributed images are needed.

@@ -9,13 +9,14 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::{Blob, WAITING, no_registry};
+use super::{Blob, WAITING};
 use crate::content::{ContentError, Digest, Expected};
+use crate::error::no_registry;
 use crate::lease::Lease;
 use crate::peer::{Peers, gather};
 use crate::registry::Wanted;
 use crate::store::{ImageRecord, Origin};
-use crate::{Images, Platform, PullError, Reference, graph, variant};
+use crate::{Images, Platform, PullError, Reference, graph, pull, variant};
 
 /// Blobs of one image, of all its platforms.
 pub(super) const MAX_BLOBS: usize = 4096;
@@ -120,7 +121,7 @@ impl Receiving {
             for found in variant::all(inner.content.as_ref(), &id)? {
                 lease.hold_all(&found.run.iter().flat_map(variant::Run::diff_ids).collect::<Vec<_>>());
             }
-            variant::unpack(&inner, &id, &caller, &|_| {})?;
+            pull::unpack(&inner, &id, &caller, &|_| {})?;
             // Of this origin, it is not removed when the disk fills.
             variant::describe(&inner, &id, &Platform::host(), Origin::Here)
         };

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::Blob;
 use super::receive::MAX_BLOBS;
-use super::{Blob, no_registry};
+use crate::error::no_registry;
 use crate::graph::Node;
 use crate::manifest::MAX_MANIFEST;
 use crate::peer::Peers;

@@ -11,7 +11,9 @@
 //! There are two exceptions, of which every blob may be read: an image that was distributed to the cluster (`cluster.rs`),
 //! and one for which the asking host has a grant from a controller ([`Images::was_pulled_with`]).
 
+use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,12 +22,11 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::content::Digest;
-use crate::store::{ImageRecord, Origin};
-use crate::{Images, Inner, PullError, Reference};
-
 use super::PeerFault;
 use super::arriving::Progress;
+use crate::content::Digest;
+use crate::store::{ImageRecord, Origin, is_distributed};
+use crate::{Images, Inner, PullError, Reference, graph};
 
 /// Bytes that are read at once. Some such pieces of each layer wait for the disk of the host that asked.
 const PIECE: usize = 64 << 10;
@@ -128,8 +129,8 @@ async fn stored(
         return Ok(Some(opened));
     }
     let records = inner.store.records().await?;
-    let may_be_read = records.iter().any(|record| names_layer(record, digest))
-        || crate::cluster::is_shared(inner, records, digest).await?;
+    let may_be_read =
+        records.iter().any(|record| names_layer(record, digest)) || is_shared(inner, records, digest).await?;
     Ok(may_be_read.then_some(opened))
 }
 
@@ -187,4 +188,26 @@ impl OpenLayer {
         self.offset += length as u64;
         Ok(Some(Bytes::from(piece)))
     }
+}
+
+/// Whether a blob belongs to an image that was distributed.
+pub(crate) async fn is_shared(
+    inner: &Arc<Inner>,
+    mut records: Vec<ImageRecord>,
+    digest: &Digest,
+) -> Result<bool, PullError> {
+    records.retain(is_distributed);
+    if records.iter().any(|record| record.id() == digest || record.blobs.contains(digest)) {
+        return Ok(true);
+    }
+    // A record lists the blobs of one platform only.
+    records.retain(|record| *record.id() != record.manifest);
+    let content = Arc::clone(&inner.content);
+    let digest = digest.clone();
+    tokio::task::spawn_blocking(move || {
+        let mut all = BTreeSet::new();
+        records.iter().try_for_each(|record| graph::reach(content.as_ref(), record.id(), &mut all))?;
+        Ok(all.contains(&digest))
+    })
+    .await?
 }

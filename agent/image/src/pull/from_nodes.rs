@@ -16,7 +16,7 @@ use crate::content::{Digest, Hasher};
 use crate::manifest::MAX_MANIFEST;
 use crate::peer::{LayerRequest, LayerStream, Peer, PeerFault, Peers, gather};
 use crate::registry::Wanted;
-use crate::{PullError, Reference, cluster};
+use crate::{PullError, Reference, error};
 
 /// For one node to send a document.
 const ANSWER: Duration = Duration::from_secs(30);
@@ -61,7 +61,7 @@ pub(crate) fn marked(peers: &Peers, holds: impl Fn(&str) -> bool) -> Peers {
 /// # Errors
 /// [`PullError::NotInCluster`] when nobody does.
 pub(super) async fn locate(name: &Reference, options: &PullOptions) -> Result<PullOptions, PullError> {
-    let digest = name.digest().ok_or_else(cluster::no_registry)?;
+    let digest = name.digest().ok_or_else(error::no_registry)?;
     let (_, holders) = ask_all(name, &options.peers, digest, MAX_MANIFEST, OTHERS).await?;
     let peers = marked(&options.peers, |id| holders.iter().any(|holder| holder == id));
     Ok(PullOptions { peers, source: Source::Peers, ..options.clone() })

@@ -2,42 +2,24 @@
 
 use std::sync::Arc;
 
+use agent_base::caller::Caller;
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
-
-use crate::content::{ContentError, Digest};
-use crate::manifest::{Compression, Descriptor};
-use crate::peer::gather;
-use crate::registry::Wanted;
-use crate::snapshot::DiffId;
-use crate::{Inner, PullError};
-use agent_base::caller::Caller;
 
 use super::Asked;
 use super::progress::{LayerStep, PullProgress};
 use super::take_in::{self, Source};
+use crate::content::ContentError;
+use crate::peer::gather;
+use crate::registry::Wanted;
+use crate::variant::Layer;
+use crate::{Inner, PullError};
 
 /// Pieces of the network that may wait for the disk.
 const WAITING: usize = 32;
 
 /// Blobs that were damaged by other hosts before they are not asked any more.
 const DAMAGED: u32 = 2;
-
-/// A layer as manifest and configuration describe it together.
-#[derive(Debug, Clone)]
-pub(crate) struct Layer {
-    pub(crate) blob: Descriptor,
-    pub(crate) compression: Compression,
-    pub(crate) diff_id: DiffId,
-}
-
-impl Layer {
-    /// One that was made here, and compressed with gzip.
-    pub(crate) fn own(blob: &Digest, size: u64, diff_id: &DiffId) -> Self {
-        let blob = Descriptor::gzip_layer(blob.clone(), size);
-        Self { blob, compression: Compression::Gzip, diff_id: diff_id.clone() }
-    }
-}
 
 /// Makes sure that a layer is here.
 pub(super) async fn ensure(

@@ -12,16 +12,15 @@
 
 use std::io::{self, Read, Write};
 
+use agent_base::caller::Caller;
 use bytes::Bytes;
 
 use crate::content::{ContentError, Digest, Ingest};
 use crate::peer::Growing;
 use crate::snapshot::Writeback;
 use crate::unpack::{Job, Unpacker, WorkFault};
+use crate::variant::Layer;
 use crate::{Inner, PullError};
-use agent_base::caller::Caller;
-
-use super::layer::Layer;
 
 /// Bytes that are handed on between two looks at the caller.
 const PIECE: u64 = 1 << 20;

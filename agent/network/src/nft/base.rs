@@ -71,7 +71,7 @@ const HOOKS: [(&str, Hook); 6] = [
 ];
 
 /// A set for each family.
-pub(super) fn of(family: Family, v4: Set, v6: Set) -> Set {
+pub(crate) fn of(family: Family, v4: Set, v6: Set) -> Set {
     match family {
         Family::Ipv4 => v4,
         Family::Ipv6 => v6,

@@ -15,7 +15,7 @@ const VERDICT_GOTO: i32 = -4;
 
 /// What identifies an element.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
+pub(crate) struct Key {
     /// Where it is.
     pub(super) set: Set,
     /// The value, or the first of a range.
@@ -29,7 +29,7 @@ pub(super) struct Key {
 
 /// What it leads to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Value {
+pub(crate) enum Value {
     /// It is there, that is all.
     Nothing,
     /// Bytes as on registers.
@@ -39,7 +39,7 @@ pub(super) enum Value {
 }
 
 impl Key {
-    pub(super) fn new(set: Set, value: Vec<u8>) -> Self {
+    pub(crate) fn new(set: Set, value: Vec<u8>) -> Self {
         Self { set, first: value, last: Vec::new(), is_start: true }
     }
 
@@ -110,14 +110,14 @@ pub(crate) fn octets(address: IpAddr) -> Vec<u8> {
 }
 
 /// An interface's name as the kernel keeps it: 16 bytes, padded with NUL.
-pub(super) fn interface(name: &str) -> Vec<u8> {
+pub(crate) fn interface(name: &str) -> Vec<u8> {
     let mut padded: Vec<u8> = name.bytes().take(15).collect();
     padded.resize(16, 0);
     padded
 }
 
 /// Address, if any, protocol and port, each at a register of its own.
-pub(super) fn port(address: Option<IpAddr>, protocol: Protocol, port: u16) -> Vec<u8> {
+pub(crate) fn port(address: Option<IpAddr>, protocol: Protocol, port: u16) -> Vec<u8> {
     let mut bytes = address.map(octets).unwrap_or_default();
     let [high, low] = port.to_be_bytes();
     bytes.extend_from_slice(&[protocol.number(), 0, 0, 0, high, low, 0, 0]);

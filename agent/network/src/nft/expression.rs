@@ -58,7 +58,7 @@ pub(crate) enum Family {
 impl Family {
     pub(super) const BOTH: [Self; 2] = [Self::Ipv4, Self::Ipv6];
 
-    pub(super) fn of(address: IpAddr) -> Self {
+    pub(crate) fn of(address: IpAddr) -> Self {
         if address.is_ipv4() { Self::Ipv4 } else { Self::Ipv6 }
     }
 

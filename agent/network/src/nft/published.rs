@@ -1,21 +1,18 @@
 //! Published ports as elements: one for a port with one target, one for a whole row of ports that have the same
 //! numbers in the container, and a chain that takes turns for a port with several targets.
 
-use std::{
-    collections::BTreeSet,
-    io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-};
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::{
-    base::of,
-    entry::{Key, Value, octets, port, target},
-    expression::Family,
-    set::Set,
-    state::State,
-    turns::Kind,
-};
-use crate::port::{HostPorts, Targets};
+use super::base::of;
+use super::entry::{Key, Value, octets, port, target};
+use super::expression::Family;
+use super::set::Set;
+use super::state::State;
+use super::turns::Kind;
+use crate::port::HostPorts;
+use crate::relay::Targets;
 
 /// The sets that published ports are in.
 pub(super) const SETS: [Set; 9] = [

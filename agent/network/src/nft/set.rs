@@ -41,7 +41,7 @@ macro_rules! sets {
     ($($(#[$doc:meta])* $name:ident = $text:literal, $ranges:literal, $key:expr, $data:expr;)*) => {
         /// A set or map of the table.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-        pub(super) enum Set { $($(#[$doc])* $name,)* }
+        pub(crate) enum Set { $($(#[$doc])* $name,)* }
 
         impl Set {
             pub(super) const ALL: &[Self] = &[$(Self::$name,)*];

@@ -11,8 +11,8 @@ use super::{
 
 /// Elements, and the chains that take turns by their numbers.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(super) struct State {
-    pub(super) entries: BTreeMap<Key, Value>,
+pub(crate) struct State {
+    pub(crate) entries: BTreeMap<Key, Value>,
     pub(super) turns: BTreeMap<u16, Turns>,
 }
 

@@ -6,14 +6,14 @@
 //! whose host has vanished gets nothing, and would ask it again and again. Its next try is led to another target once the
 //! unanswered one is forgotten. What was answered is never touched.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use super::{
-    attribute::{Attributes, NESTED, find},
-    entry::octets,
-    expression::Family,
-};
-use crate::port::{HostPorts, Protocol, Targets};
+use super::attribute::{Attributes, NESTED, find};
+use super::entry::octets;
+use super::expression::Family;
+use crate::port::{HostPorts, Protocol};
+use crate::relay::Targets;
 
 pub(super) const TCP: u8 = 6;
 const UDP: u8 = 17;

@@ -14,31 +14,22 @@
 //!
 //! PLAIN and TUNNELLED are our two VXLAN identifiers: other programs may use the same port with theirs.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use super::{
-    Filter,
-    base::of,
-    entry::{self, Key, Value, octets},
-    expression::{
-        Address::{Destination, Source},
-        Expressions, Family,
-        Interface::In,
-        Is::{Equal, NotEqual},
-        Route::Local,
-    },
-    set::Set,
-    state::State,
-};
-use crate::{
-    error::NetworkError,
-    overlay::{
-        Encryption, INNER, OverlaySet, PLAIN, PLAIN_VNI, Route, TUNNELLED, TUNNELLED_VNI, own_addresses,
-    },
-    port::Protocol,
-};
+use super::Filter;
+use super::base::of;
+use super::entry::{Key, Value};
+use super::expression::Address::{Destination, Source};
+use super::expression::Interface::In;
+use super::expression::Is::{Equal, NotEqual};
+use super::expression::Route::Local;
+use super::expression::{Expressions, Family};
+use super::set::Set;
+use super::state::State;
+use crate::error::NetworkError;
+use crate::vxlan::{INNER, PLAIN_VNI, TUNNELLED_VNI};
 
 /// The interfaces of VXLAN.
 pub(super) const VXLAN: &str = "rsvx*";
@@ -63,7 +54,7 @@ const SETS: [Set; 9] = [
 
 /// What the packet filter has to know of the network between the hosts. The default is for a host outside any cluster.
 #[derive(Debug, Clone, Default)]
-pub struct UnderlayRules(State);
+pub struct UnderlayRules(pub(crate) State);
 
 /// The ports on which this node hears from others.
 #[derive(Debug, Clone, Default)]
@@ -71,55 +62,6 @@ pub(super) struct NodePorts {
     pub(super) data: Vec<u16>,
     pub(super) tunnel: Vec<u16>,
     pub(super) control: Vec<u16>,
-}
-
-impl UnderlayRules {
-    /// For a node whose agent listens on `api`.
-    pub fn new(wanted: &OverlaySet, api: SocketAddr) -> Self {
-        let underlay = &wanted.underlay;
-        let mut state = State::default();
-        if underlay.nodes.is_empty() {
-            return Self(state);
-        }
-        let mut add = |set: Set, key: Vec<u8>, value: Option<Vec<u8>>| {
-            state.entries.insert(Key::new(set, key), value.map_or(Value::Nothing, Value::Data));
-        };
-        add(Set::DataPort, underlay.port.to_be_bytes().into(), None);
-        if wanted.needs_wireguard() {
-            add(
-                Set::TunnelPort,
-                entry::port(None, Protocol::Udp, underlay.port),
-                Some(underlay.tunnel_port().to_be_bytes().into()),
-            );
-        }
-        if let IpAddr::V4(address) = api.ip()
-            && !address.is_unspecified()
-            && !address.is_loopback()
-        {
-            add(Set::Api, entry::port(None, Protocol::Tcp, api.port()), Some(octets(api.ip())));
-        }
-        for address in own_addresses(underlay.own) {
-            for interface in [PLAIN, TUNNELLED] {
-                add(
-                    of(Family::of(address), Set::Own4, Set::Own6),
-                    entry::interface(interface),
-                    Some(octets(address)),
-                );
-            }
-        }
-        for (_, node) in
-            underlay.peers().filter(|(number, node)| underlay.routes(*number, node).contains(&Route::Plain))
-        {
-            let is_trusted = underlay.encryption == Encryption::On && underlay.is_trusted(node);
-            for address in std::iter::once(node.address).chain(node.public_address.filter(|_| !is_trusted)) {
-                add(of(Family::of(address), Set::Plain4, Set::Plain6), octets(address), None);
-            }
-            if is_trusted {
-                add(of(Family::of(node.address), Set::Trusted4, Set::Trusted6), octets(node.address), None);
-            }
-        }
-        Self(state)
-    }
 }
 
 impl Filter {

@@ -1,38 +1,28 @@
 //! The interfaces of overlay networks on a host: those of VXLAN to the other nodes, and the one that has the gateways' addresses.
 //! Those of the last agent are taken over as they are unless they differ from what is wanted.
 
-use std::{io::ErrorKind, net::IpAddr};
+use std::io::ErrorKind;
+use std::net::IpAddr;
 
 use futures::TryStreamExt;
-use rtnetlink::{
-    LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVxlan,
-    packet_route::{
-        address::AddressAttribute,
-        link::{InfoData, InfoVxlan, LinkAttribute, LinkInfo, LinkMessage},
-    },
-};
+use rtnetlink::packet_route::address::AddressAttribute;
+use rtnetlink::packet_route::link::{InfoData, InfoVxlan, LinkAttribute, LinkInfo, LinkMessage};
+use rtnetlink::{LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVxlan};
 
-use super::{
-    entry::node_mac,
-    paths::{ETHERNET_MTU, IPV6_EXTRA, VXLAN_OVERHEAD},
-    state::MIN_IPV6_MTU,
-    underlay::Underlay,
-};
-use crate::{connection::Connection, error::NetworkError, link::request, sysctl};
+use super::entry::node_mac;
+use super::paths::{ETHERNET_MTU, IPV6_EXTRA, VXLAN_OVERHEAD};
+use super::state::MIN_IPV6_MTU;
+use super::underlay::Underlay;
+use crate::connection::{Connection, request};
+use crate::error::NetworkError;
+use crate::sysctl;
+use crate::vxlan::{PLAIN, PLAIN_VNI, TUNNELLED, TUNNELLED_VNI};
 
-/// VXLAN between the hosts' own addresses.
-pub(crate) const PLAIN: &str = "rsvx0";
-/// VXLAN inside WireGuard.
-pub(crate) const TUNNELLED: &str = "rsvx1";
 /// They have two names, so that routes can move from one to the other without a gap.
 pub(super) const USERSPACE_WIREGUARD: &str = "rswg0";
 pub(super) const KERNEL_WIREGUARD: &str = "rswg1";
 /// A bridge without ports, which every kernel that runs containers has, unlike dummy interfaces.
 pub(super) const GATEWAYS: &str = "rsgw0";
-/// The network identifier in VXLAN's header: one for all networks, since they are told apart by their addresses.
-pub(crate) const PLAIN_VNI: u32 = 4096;
-/// Far from those that Swarm and Calico use.
-pub(crate) const TUNNELLED_VNI: u32 = 0x72_7376;
 
 /// What a VXLAN interface is to be.
 #[derive(Debug, Clone, Copy)]

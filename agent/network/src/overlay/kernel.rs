@@ -1,21 +1,19 @@
 //! Entries as the kernel has them: what is there is read back, what is to change is written, many at a time.
 
-use std::{collections::BTreeMap, io};
+use std::collections::BTreeMap;
+use std::io;
 
 use futures::{StreamExt, stream};
-use rtnetlink::{
-    Handle,
-    packet_core::{NetlinkMessage, NetlinkPayload},
-    packet_route::RouteNetlinkMessage,
-};
+use rtnetlink::Handle;
+use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
+use rtnetlink::packet_route::RouteNetlinkMessage;
 use rustix::io::Errno;
 
-use super::{
-    entry::{Family, Key, Value},
-    message::{self, Interfaces},
-    wanted::Entries,
-};
-use crate::{connection::Connection, error::NetworkError, link::request};
+use super::entry::{Family, Key, Value};
+use super::message::{self, Interfaces};
+use super::wanted::Entries;
+use crate::connection::{Connection, request};
+use crate::error::NetworkError;
 
 /// Requests that are queued at a time.
 const AT_ONCE: usize = 64;

@@ -1,26 +1,20 @@
 //! Probes as ICMP echo requests. The other node's kernel answers them, so a path stays up while its agent restarts.
 
-use std::{
-    collections::BTreeMap,
-    hash::{BuildHasher, RandomState},
-    io,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    time::Duration,
-};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
-use tokio::{
-    net::UdpSocket,
-    time::{Instant, timeout_at},
-};
+use tokio::net::UdpSocket;
+use tokio::time::{Instant, timeout_at};
 
-use super::{
-    checksum, device,
-    entry::{Device, node_address},
-    paths::{Probe, Replies, SMALL_PROBE},
-    underlay::INNER,
-};
+use super::checksum;
+use super::entry::{Device, node_address};
+use super::paths::{Probe, Replies, SMALL_PROBE};
+use crate::vxlan::{self, INNER};
 
 const ECHO_REQUEST: u8 = 8;
 const ECHO_REPLY: u8 = 0;
@@ -133,7 +127,7 @@ fn send(node: u16, probe: Probe, nonce: u64) -> io::Result<()> {
     let (to, size) = match probe {
         Probe::Tunnel(route) => (route.inner_address(node), SMALL_PROBE),
         Probe::Overlay(route, size) => {
-            let name = if Device::of(route) == Device::Plain { device::PLAIN } else { device::TUNNELLED };
+            let name = if Device::of(route) == Device::Plain { vxlan::PLAIN } else { vxlan::TUNNELLED };
             socket.bind_device(Some(name.as_bytes()))?;
             (node_address(node), size)
         }

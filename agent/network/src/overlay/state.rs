@@ -1,25 +1,23 @@
 //! What is wanted of this host, what its kernel has of that, and the steps from one to the other.
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, UdpSocket},
-};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, UdpSocket};
 
 use agent_base::problems;
 use rustix::net::sockopt::{ip_mtu, ipv6_mtu};
 use tokio::sync::watch;
 
-use super::{
-    Connectivity, OverlaySet, device,
-    entry::{Device, Family, Key, MAIN, Value, node_address},
-    kernel::Kernel,
-    message::Interfaces,
-    paths::{ETHERNET_MTU, Path, Paths, Probe, Replies, VXLAN_OVERHEAD},
-    underlay::{Encryption, Route},
-    wanted::Entries,
-    wireguard::{self, WireGuard},
-};
-use crate::{connection::Connection, error::NetworkError, sysctl};
+use super::entry::{Device, Family, Key, MAIN, Value, node_address};
+use super::kernel::Kernel;
+use super::message::Interfaces;
+use super::paths::{ETHERNET_MTU, Path, Paths, Probe, Replies, VXLAN_OVERHEAD};
+use super::underlay::{Encryption, Route};
+use super::wanted::Entries;
+use super::wireguard::{self, WireGuard};
+use super::{Connectivity, OverlaySet, device};
+use crate::connection::Connection;
+use crate::error::NetworkError;
+use crate::{sysctl, vxlan};
 
 /// The subject of this file's problems.
 const SUBJECT: &str = "overlay";
@@ -213,7 +211,7 @@ impl State {
         let entries = self.kernel.read().await?.into_keys().map(|key| (key, None)).collect();
         let failed = self.kernel.write(entries).await;
         wireguard::remove_unused(&self.kernel.connection, &self.wanted, None).await?;
-        device::remove(&self.kernel.connection, &[device::PLAIN, device::GATEWAYS]).await?;
+        device::remove(&self.kernel.connection, &[vxlan::PLAIN, device::GATEWAYS]).await?;
         failed.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
     }
 }

@@ -3,17 +3,14 @@
 //! Inside WireGuard a node has one address for direct traffic, and one more for each of the cluster's relays. All of them
 //! work all the time, so a sender chooses its route alone, without its peer or a controller.
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use ipnet::{IpNet, Ipv4Net};
+use ipnet::IpNet;
 
 use crate::tunnel::PublicKey;
+use crate::vxlan::INNER;
 
-/// All addresses inside WireGuard: a /16 for each route. The range is reserved, and routed nowhere else.
-pub(crate) const INNER: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(247, 112, 0, 0), 14);
 pub(super) const ROUTE_PREFIX: u8 = 16;
 const MAX_RELAYS: u8 = 3;
 

@@ -4,19 +4,14 @@ use std::io;
 
 use rtnetlink::{LinkUnspec, LinkWireguard};
 
-use super::{
-    OverlaySet,
-    device::{self, KERNEL_WIREGUARD, USERSPACE_WIREGUARD},
-    paths::{ETHERNET_MTU, WIREGUARD_OVERHEAD},
-};
-use crate::{
-    connection::Connection,
-    error::NetworkError,
-    link::request,
-    netns::on_thread,
-    sysctl,
-    tunnel::{Peer, PrivateKey, Tunnel, Userspace, kernel},
-};
+use super::OverlaySet;
+use super::device::{self, KERNEL_WIREGUARD, USERSPACE_WIREGUARD};
+use super::paths::{ETHERNET_MTU, WIREGUARD_OVERHEAD};
+use crate::connection::{Connection, request};
+use crate::error::NetworkError;
+use crate::netns::on_thread;
+use crate::tunnel::{Peer, PrivateKey, Tunnel, Userspace, kernel};
+use crate::{sysctl, vxlan};
 
 pub(super) const MTU: u32 = ETHERNET_MTU - WIREGUARD_OVERHEAD;
 
@@ -126,7 +121,7 @@ pub(super) async fn remove_unused(
     let unused: &[&str] = match kept.map(|kept| kept.name) {
         Some(USERSPACE_WIREGUARD) => return Ok(()),
         Some(_) => &[USERSPACE_WIREGUARD],
-        None => &[USERSPACE_WIREGUARD, KERNEL_WIREGUARD, device::TUNNELLED],
+        None => &[USERSPACE_WIREGUARD, KERNEL_WIREGUARD, vxlan::TUNNELLED],
     };
     stop_process(wanted).await?;
     device::remove(connection, unused).await

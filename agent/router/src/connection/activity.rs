@@ -32,7 +32,7 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
-    pub(super) fn new(is_proxy: bool) -> Self {
+    pub(crate) fn new(is_proxy: bool) -> Self {
         Self {
             requests: 0.into(),
             moved_at: clock::millis().into(),
@@ -47,7 +47,7 @@ impl Activity {
     }
 
     /// For how many milliseconds the connection has been between two requests, with the first read to its end.
-    pub(super) fn idle_for(&self) -> Option<u64> {
+    pub(crate) fn idle_for(&self) -> Option<u64> {
         let is_busy = self.requests.load(Relaxed) + self.uploads.load(Relaxed) > 0;
         let is_idle = self.is_used.load(Relaxed) && !is_busy && !self.has_unread_body.load(Relaxed);
         is_idle.then(|| clock::millis().saturating_sub(self.moved_at.load(Relaxed)))
@@ -86,7 +86,7 @@ impl Activity {
     }
 }
 
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Wait(Duration),
     /// Finish the requests in progress, and take no more.
     Close,
@@ -94,13 +94,13 @@ pub(super) enum Verdict {
 }
 
 #[derive(Default)]
-pub(super) struct Watch {
+pub(crate) struct Watch {
     draining_since: Option<u64>,
     closing_since: Option<u64>,
 }
 
 impl Watch {
-    pub(super) fn judge(&mut self, activity: &Activity, timeouts: &Timeouts, is_draining: bool) -> Verdict {
+    pub(crate) fn judge(&mut self, activity: &Activity, timeouts: &Timeouts, is_draining: bool) -> Verdict {
         let now = clock::millis();
         let moved_at = activity.moved_at.load(Relaxed);
         let idle = u64::from(if activity.is_proxy { timeouts.proxy_idle_ms } else { timeouts.idle_ms });

@@ -28,7 +28,7 @@ impl Interim {
         self.is_waiting.load(Relaxed)
     }
 
-    pub(super) fn take(&self) -> Vec<Response<()>> {
+    pub(crate) fn take(&self) -> Vec<Response<()>> {
         let mut responses = self.responses.lock();
         self.is_waiting.store(false, Relaxed);
         std::mem::take(&mut responses)

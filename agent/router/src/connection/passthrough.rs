@@ -12,7 +12,7 @@ use super::Connection;
 const MAX_HELLO_BYTES: usize = 64 << 10;
 
 /// Reads the client's hello into `unread`. `None` if it names no server, or is not TLS.
-pub(super) async fn server_name(stream: &mut TcpStream, unread: &mut Vec<u8>) -> io::Result<Option<String>> {
+pub(crate) async fn server_name(stream: &mut TcpStream, unread: &mut Vec<u8>) -> io::Result<Option<String>> {
     let mut acceptor = rustls::server::Acceptor::default();
     let mut parsed = 0;
     while parsed < MAX_HELLO_BYTES {
@@ -36,9 +36,9 @@ pub(super) async fn server_name(stream: &mut TcpStream, unread: &mut Vec<u8>) ->
 }
 
 /// Copies bytes between the client and a task until they end, or the time for draining does.
-pub(super) async fn relay(mut client: TcpStream, unread: &[u8], connection: &Connection) -> io::Result<()> {
+pub(crate) async fn relay(mut client: TcpStream, unread: &[u8], connection: &Connection) -> io::Result<()> {
     let mut task = connect(connection).await.ok_or(io::ErrorKind::ConnectionRefused)?;
-    crate::listener::tune(&task)?;
+    crate::socket::tune(&task)?;
     let copy = async {
         task.write_all(unread).await?;
         tokio::io::copy_bidirectional(&mut client, &mut task).await.map(drop)

@@ -14,7 +14,7 @@ const MAX_V1: usize = 107;
 
 /// Reads the header if there is one, and returns the client's address if it names one. Leaves what was read
 /// beyond the header in `buffer`. A header of version 2 states its length, which is at most 64 KiB.
-pub(super) async fn read(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> io::Result<Option<IpAddr>> {
+pub(crate) async fn read(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> io::Result<Option<IpAddr>> {
     loop {
         buffer.reserve(512);
         if stream.read_buf(buffer).await? == 0 {

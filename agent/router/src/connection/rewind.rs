@@ -13,23 +13,23 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Interim;
 
-pub(super) struct Rewind<S> {
+pub(crate) struct Rewind<S> {
     stream: S,
     /// What the next reads return.
-    pub(super) unread: Bytes,
-    pub(super) is_writing: Arc<AtomicBool>,
-    pub(super) interim: Option<Arc<Interim>>,
+    pub(crate) unread: Bytes,
+    pub(crate) is_writing: Arc<AtomicBool>,
+    pub(crate) interim: Option<Arc<Interim>>,
     /// The rest of the 1xx responses that are being written.
     unwritten: Bytes,
 }
 
 impl<S: AsyncRead + Unpin> Rewind<S> {
-    pub(super) fn new(stream: S, unread: Bytes) -> Self {
+    pub(crate) fn new(stream: S, unread: Bytes) -> Self {
         Self { stream, unread, is_writing: Arc::default(), interim: None, unwritten: Bytes::new() }
     }
 
     /// Adds to `unread`, and holds no buffer while it waits. Fails at the end of the stream.
-    pub(super) async fn read_ahead(&mut self) -> io::Result<()> {
+    pub(crate) async fn read_ahead(&mut self) -> io::Result<()> {
         poll_fn(|cx| {
             let mut space = [0; 2048];
             let mut buf = ReadBuf::new(&mut space);

@@ -13,14 +13,14 @@ use tokio::time::Sleep;
 
 use super::{Connection, LINGER};
 
-pub(super) struct Stream {
+pub(crate) struct Stream {
     socket: TcpStream,
     connection: Arc<Connection>,
     linger: Option<Pin<Box<Sleep>>>,
 }
 
 impl Stream {
-    pub(super) fn new(socket: TcpStream, connection: Arc<Connection>) -> Self {
+    pub(crate) fn new(socket: TcpStream, connection: Arc<Connection>) -> Self {
         Self { socket, connection, linger: None }
     }
 }

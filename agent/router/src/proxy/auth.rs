@@ -7,8 +7,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, Version, header
 use super::deliver::{Delivery, Message, Undelivered};
 use super::download::Content;
 use super::exchange::Exchange;
-use super::page::Page;
 use super::{ClientRequest, Routed, headers};
+use crate::error::Page;
 use crate::table::{BasicAuth, ForwardAuth};
 
 /// The longest `Authorization` header, which bounds the time to hash its password.

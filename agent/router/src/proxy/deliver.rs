@@ -18,13 +18,14 @@ use super::Routed;
 use super::download::FromTask;
 use super::exchange::Exchange;
 use super::headers::media_type;
-use super::page::Page;
 use super::relay::Relay;
-use super::upload::{RequestBody, Upload};
+use super::send::Failure;
 use crate::clock;
+use crate::connection::pool::Lease;
+use crate::connection::upload::{RequestBody, Upload};
+use crate::error::Page;
 use crate::inbound::Inbound;
 use crate::load::{InFlight, TaskMeter};
-use crate::pool::{Failure, Lease};
 use crate::table::{Balancer, NO_LIMIT, Route, Task};
 use crate::traffic::Reached;
 

@@ -11,10 +11,10 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::compress::Compressed;
 use super::exchange::Exchange;
+use crate::connection::pool::Lease;
 use crate::counter::Counted;
 use crate::inbound::{Inbound, NextFrame};
 use crate::load::InFlight;
-use crate::pool::Lease;
 
 pub(super) enum Content {
     Text(Bytes),

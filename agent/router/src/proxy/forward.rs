@@ -8,9 +8,9 @@ use super::compress::{self, Encoding};
 use super::deliver::{Delivery, Message};
 use super::download::{Content, FromTask, IdleTimer};
 use super::exchange::Exchange;
-use super::page::Page;
 use super::upgrade::Upgrade;
 use super::{ClientRequest, Routed, forwarded, headers};
+use crate::error::Page;
 use crate::table::{NO_LIMIT, Route};
 
 /// Removes the headers that are not for a task or may be forged, and adds those that describe the client.

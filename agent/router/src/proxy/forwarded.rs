@@ -1,12 +1,13 @@
 //! Who the client is, and the headers that tell a backend.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::OnceLock;
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
-use super::headers::{items, join};
-use super::target::{is_host, port_of};
+use super::target::port_of;
+use crate::connection::peer::{Description, Peer, value};
+use crate::proxy::headers::{items, join};
+use crate::proxy::target::is_host;
 use crate::table::Proxies;
 
 const FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -15,47 +16,6 @@ const HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 pub(super) const PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
-
-/// The other end of a connection, or the client that its PROXY header names.
-pub(crate) struct Peer {
-    address: IpAddr,
-    pub(super) is_tls: bool,
-    text: HeaderValue,
-    /// What tasks are told about the first request, since the next ones mostly have the same host.
-    first: OnceLock<Description>,
-}
-
-impl Peer {
-    pub(crate) fn new(address: IpAddr, is_tls: bool) -> Self {
-        Self { address, is_tls, text: value(address.to_string()), first: OnceLock::new() }
-    }
-}
-
-/// The values that depend on the client, its scheme and the host that it asked for.
-struct Description {
-    host: Box<[u8]>,
-    /// In the syntax of RFC 7239.
-    forwarded: HeaderValue,
-    port: HeaderValue,
-}
-
-impl Description {
-    fn new(origin: Origin, host: &HeaderValue) -> Self {
-        let host = host.to_str().unwrap_or_default();
-        let proto = scheme(origin.is_https);
-        let forwarded = value(match origin.client {
-            IpAddr::V4(address) => format!("for={address};host=\"{host}\";proto={proto}"),
-            IpAddr::V6(address) => format!("for=\"[{address}]\";host=\"{host}\";proto={proto}"),
-        });
-        let port = port_of(host).unwrap_or(if origin.is_https { 443 } else { 80 });
-        Self { host: host.as_bytes().into(), forwarded, port: port.into() }
-    }
-}
-
-/// For texts that are known to be printable.
-fn value(text: String) -> HeaderValue {
-    HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("unknown"))
-}
 
 fn scheme(is_https: bool) -> &'static str {
     if is_https { "https" } else { "http" }
@@ -168,4 +128,17 @@ fn address(node: &[u8]) -> Option<IpAddr> {
     let node = str::from_utf8(node).ok()?;
     let address = node.parse::<SocketAddr>().map(|socket| socket.ip());
     Some(address.or_else(|_| node.trim_matches(['[', ']']).parse()).ok()?.to_canonical())
+}
+
+impl Description {
+    fn new(origin: Origin, host: &HeaderValue) -> Self {
+        let host = host.to_str().unwrap_or_default();
+        let proto = scheme(origin.is_https);
+        let forwarded = value(match origin.client {
+            IpAddr::V4(address) => format!("for={address};host=\"{host}\";proto={proto}"),
+            IpAddr::V6(address) => format!("for=\"[{address}]\";host=\"{host}\";proto={proto}"),
+        });
+        let port = port_of(host).unwrap_or(if origin.is_https { 443 } else { 80 });
+        Self { host: host.as_bytes().into(), forwarded, port: port.into() }
+    }
 }

@@ -2,20 +2,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
-pub(crate) fn is_hop_by_hop(name: &HeaderName) -> bool {
-    matches!(
-        name.as_str(),
-        "connection"
-            | "keep-alive"
-            | "proxy-connection"
-            | "proxy-authenticate"
-            | "proxy-authorization"
-            | "te"
-            | "transfer-encoding"
-            | "upgrade"
-            | "http2-settings"
-    )
-}
+use crate::inbound::is_hop_by_hop;
 
 /// The items of a header that is a list, over all its lines.
 pub(super) fn items<'h>(

@@ -3,28 +3,8 @@
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 
-use super::download::Content;
-
-pub(super) enum Page {
-    Redirect(StatusCode, String),
-    BadRequest(&'static str),
-    /// With the value of `WWW-Authenticate`.
-    Unauthorized(HeaderValue),
-    Forbidden,
-    NoRoute,
-    SlowUpload,
-    TooLarge,
-    /// With the seconds to wait.
-    TooManyRequests(u64),
-    Unsupported(&'static str),
-    BackendFailed,
-    AuthFailed,
-    NoTask,
-    Maintenance,
-    InvalidRoute,
-    RouteChanged,
-    BackendSilent,
-}
+use crate::error::Page;
+use crate::proxy::download::Content;
 
 impl From<Page> for Response<Content> {
     fn from(page: Page) -> Self {
@@ -65,12 +45,12 @@ impl From<Page> for Response<Content> {
     }
 }
 
-pub(super) fn text(status: StatusCode, text: String) -> Response<Content> {
+pub(crate) fn text(status: StatusCode, text: String) -> Response<Content> {
     document(status, "text/plain; charset=utf-8", text.into())
 }
 
 /// A route's own page for a 503.
-pub(super) fn maintenance(html: Bytes) -> Response<Content> {
+pub(crate) fn maintenance(html: Bytes) -> Response<Content> {
     let mut response = document(StatusCode::SERVICE_UNAVAILABLE, "text/html; charset=utf-8", html);
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response

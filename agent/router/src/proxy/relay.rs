@@ -6,8 +6,8 @@ use std::task::Waker;
 use http::{HeaderMap, Response, StatusCode, header};
 
 use super::headers;
-use super::upload::RequestBody;
 use crate::connection::Interim;
+use crate::connection::upload::RequestBody;
 
 pub(crate) struct Relay {
     /// `None` if the client is to get none.

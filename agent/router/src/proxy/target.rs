@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use http::uri::{Authority, PathAndQuery};
 use http::{HeaderValue, Method, Request, header};
 
-use super::page::Page;
-use crate::table::{is_name, path::has_dot_segment};
+use crate::error::Page;
+use crate::table::is_name;
+use crate::table::path::has_dot_segment;
 
 pub(super) struct Target {
     /// As the client wrote it, with the port if there is one.

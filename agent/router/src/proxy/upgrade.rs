@@ -8,9 +8,9 @@ use hyper_util::rt::TokioIo;
 
 use super::download::FromTask;
 use super::headers::{has_token, items, strip};
-use super::page::Page;
 use crate::connection::Connection;
 use crate::counter::Counted;
+use crate::error::Page;
 use crate::load::InFlight;
 
 /// A client's wish to upgrade.

@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use super::balance::Balancer;
 use super::route::settable;
 use super::users::Users;
-use crate::pool::{Connector, Connectors};
+use crate::connector::{Connector, Connectors};
 use crate::{Backend, Protocol, clock, config};
 
 /// How long the addresses of an authentication server are used before they are looked up again.

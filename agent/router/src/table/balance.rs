@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use ring::digest::{SHA256, digest};
 
+use crate::connector::Connector;
 use crate::counter::{Counted, Counter};
 use crate::load::{Meter, Meters, TaskMeter};
-use crate::pool::Connector;
 use crate::{Backend, Protocol, clock};
 
 /// How long a task that did not accept a connection is used only as a last resort.

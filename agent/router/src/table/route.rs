@@ -13,10 +13,10 @@ use super::auth::{BasicAuth, ForwardAuth};
 use super::balance::Balancer;
 use super::path::Prefix;
 use super::rate::Limiter;
+use crate::connector::Connectors;
 use crate::counter::Counter;
+use crate::inbound::is_hop_by_hop;
 use crate::load::Meters;
-use crate::pool::Connectors;
-use crate::proxy::is_hop_by_hop;
 use crate::traffic::RouteCounters;
 use crate::{Backend, Protocol, Redirect, RouteTimeouts, Timeouts, config};
 

@@ -12,8 +12,9 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use rustix::mount::{FsPickFlags, fsconfig_reconfigure, fsconfig_set_flag, fspick};
 
+use super::CgroupError;
 use super::layout::Layout;
-use super::{CgroupError, files};
+use crate::sys;
 
 const FAVOR: &str = "favordynmods";
 
@@ -46,7 +47,7 @@ impl Layout {
         let path = "/proc/self/mountinfo";
         let file = rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
             .map_err(|error| failed(error.into()))?;
-        let table = files::read_all(&file).map_err(failed)?;
+        let table = sys::read_text(&file).map_err(failed)?;
         let options = options_of_v2(&table).unwrap_or_default();
         if options.contains(&FAVOR) {
             return Ok(Favor::WasSet);

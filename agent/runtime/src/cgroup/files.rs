@@ -8,9 +8,8 @@ use rustix::fs::{AtFlags, Mode, OFlags, RawDir};
 use super::layout::Hierarchy;
 use super::{DEPTH, DIRECTORY_MODE};
 use crate::plan::step::DeviceRule;
+use crate::sys::read_text;
 
-/// Longest file read.
-const MAX_FILE_BYTES: usize = 4 << 20;
 /// Controllers a container is limited by; enabled above it where version 2 has them.
 const CONTROLLERS: [&str; 5] = ["cpu", "cpuset", "io", "memory", "pids"];
 
@@ -33,23 +32,7 @@ fn write_whole(file: &OwnedFd, value: &str) -> io::Result<()> {
 }
 
 pub(super) fn read(hierarchy: &Hierarchy, path: &str) -> io::Result<String> {
-    read_all(&open(hierarchy, path, OFlags::RDONLY)?)
-}
-
-/// The text of `file`, up to four mebibytes.
-pub(crate) fn read_all(file: &OwnedFd) -> io::Result<String> {
-    let mut text = Vec::new();
-    let mut buffer = [0_u8; 16 << 10];
-    loop {
-        match rustix::io::read(file, &mut buffer)? {
-            0 => break,
-            count => text.extend_from_slice(&buffer[..count]),
-        }
-        if text.len() > MAX_FILE_BYTES {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-    }
-    Ok(String::from_utf8_lossy(&text).into_owned())
+    read_text(&open(hierarchy, path, OFlags::RDONLY)?)
 }
 
 pub(super) fn make(hierarchy: &Hierarchy, path: &str) -> io::Result<()> {

@@ -9,6 +9,7 @@ use rustix::fs::{CWD, Mode, OFlags, StatVfsMountFlags};
 use super::CgroupError;
 use crate::rootfs::mount;
 use crate::rootless::is_rootless;
+use crate::sys;
 use crate::sys::mount::MountAttr;
 
 /// One hierarchy, mounted somewhere.
@@ -68,7 +69,7 @@ impl Layout {
         let path = "/proc/self/mountinfo";
         let file = rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
             .map_err(|source| failed(path, source.into()))?;
-        let text = super::files::read_all(&file).map_err(|source| failed(path, source))?;
+        let text = sys::read_text(&file).map_err(|source| failed(path, source))?;
         let mut hierarchies = Vec::new();
         // The others are covered, or not this user's.
         let topmost = || text.lines().rfind(|line| line.split(' ').nth(4) == Some("/sys/fs/cgroup"));

@@ -8,6 +8,7 @@ use super::detail::number;
 use super::layout::Hierarchy;
 use super::usage::{io_service_bytes, io_stat};
 use super::{BlockIo, Cgroup, files};
+use crate::sys;
 
 /// As in [`super::Usage`], without the limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -35,7 +36,7 @@ impl Cgroup {
             let file = files::open(hierarchy, &format!("{}/{file}", self.path), OFlags::RDONLY)?;
             // The kernel writes each of these files in one piece, so a short read is the last.
             let count = rustix::io::read(&file, &mut buffer)?;
-            let rest = if count == buffer.len() { files::read_all(&file)? } else { String::new() };
+            let rest = if count == buffer.len() { sys::read_text(&file)? } else { String::new() };
             Ok(String::from_utf8_lossy(&buffer[..count]).into_owned() + &rest)
         })
     }

@@ -14,10 +14,10 @@ use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::process::WaitOptions;
 
 use super::init::Init;
-use crate::oci::hook::{self, HookState};
+use crate::channel::message::{FromInit, ToInit};
+use crate::hook::{self, HookState};
 use crate::plan::hook::ROOT;
 use crate::plan::step::{Attributes, Slot};
-use crate::process::message::{FromInit, ToInit};
 use crate::rootfs::mount;
 use crate::sys;
 

@@ -12,16 +12,19 @@ use rustix::process::{Pid, Resource as Limit, Rlimit};
 use super::{StepError, Timings, device, mounts, sysctl};
 use crate::cgroup::Cgroup;
 use crate::plan::step::{Attributes, HostStep, IdMap, IdMaps, Resource, Slot};
-use crate::process::users;
 use crate::rootfs::mount;
 use crate::rootfs::overlay::{self, Layers, Writable};
 use crate::sys::mount::MountAttr;
+
+/// Creates a user namespace for an ID-mapped mount. That takes a child process, which is the business of `process`.
+type NewUserNamespace = fn(&IdMaps) -> io::Result<OwnedFd>;
 
 /// What the host steps have opened so far.
 #[derive(Debug)]
 pub(crate) struct Host<'a> {
     cgroup: &'a Cgroup,
     staging: &'a Path,
+    new_user_namespace: NewUserNamespace,
     /// Mounts handed over, until they are taken.
     pub given: Vec<Option<OwnedFd>>,
     /// Filled by position; the child uses its copies.
@@ -44,9 +47,23 @@ struct Child {
 }
 
 impl<'a> Host<'a> {
-    pub(crate) fn new(cgroup: &'a Cgroup, staging: &'a Path, slots: usize) -> Host<'a> {
+    pub(crate) fn new(
+        cgroup: &'a Cgroup,
+        staging: &'a Path,
+        slots: usize,
+        new_user_namespace: NewUserNamespace,
+    ) -> Host<'a> {
         let slots = std::iter::repeat_with(|| None).take(slots).collect();
-        Host { cgroup, staging, given: Vec::new(), slots, cgroup_trees: Vec::new(), root: None, child: None }
+        Host {
+            cgroup,
+            staging,
+            new_user_namespace,
+            given: Vec::new(),
+            slots,
+            cgroup_trees: Vec::new(),
+            root: None,
+            child: None,
+        }
     }
 
     /// Tells which process later steps are about; it is this process's child and not reaped yet.
@@ -113,7 +130,7 @@ impl<'a> Host<'a> {
             }
             HostStep::MapBind(slot) => self.map(*slot, true, self.userns()?),
             HostStep::MapBindAs { slot, recursive, maps } => {
-                self.map(*slot, *recursive, users::with_maps(maps)?.as_fd())
+                self.map(*slot, *recursive, (self.new_user_namespace)(maps)?.as_fd())
             }
             HostStep::SetLimitOfProcess { resource, soft, hard } => self.set_limit(*resource, *soft, *hard),
             HostStep::SetOomScore(score) => self.write_proc("oom_score_adj", &score.to_string()),

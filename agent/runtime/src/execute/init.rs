@@ -13,14 +13,13 @@ use rustix::process::{Gid, Uid};
 
 use super::seal::Masks;
 use super::{StepError, Timings, device, mounts, share, stdio, sysctl, task};
-use crate::capabilities;
+use crate::channel::InitEnd;
+use crate::channel::message::{FromInit, Streams};
 use crate::container::WindowSize;
 use crate::plan::step::{Attributes, Filesystem, InitStep, Owner, Slot};
-use crate::process::channel::InitEnd;
-use crate::process::message::{FromInit, Streams};
 use crate::rootfs::{Links, RootFd, Target, mount};
 use crate::seccomp::Instruction;
-use crate::sys;
+use crate::{capabilities, sys};
 
 /// What the child has: copies of what the parent opened, and what it has made since.
 #[derive(Debug)]
@@ -36,7 +35,7 @@ pub(crate) struct Init {
     /// Signals the parent was started with as ignored.
     pub ignored_signals: u64,
     /// What hooks run in this process's namespaces are told, where there are any.
-    pub oci_state: Option<crate::oci::hook::HookState>,
+    pub oci_state: Option<crate::hook::HookState>,
     /// To the parent; stays open until execve.
     pub channel: InitEnd,
     pub(super) root: RootFd,

@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, OwnedFd};
 
 use rustix::fs::{Mode, OFlags, fstat, openat, renameat};
 
-use super::time;
+use crate::time;
 
 const NAME: &str = "keeper.log";
 const OLD: &str = "keeper.log.1";

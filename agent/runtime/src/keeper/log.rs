@@ -17,11 +17,11 @@ use rustix::io::Errno;
 use self::files::Files;
 use self::outage::Outage;
 use super::output::Source;
-use super::time;
 use crate::container::LogPolicy;
 use crate::log::compact::{self, Making, Seed};
 use crate::log::json::{self, Attributes};
 use crate::log::{Layout, Line, MAX_PIECE};
+use crate::time;
 
 /// So many bytes of records are gathered before they are written.
 const BATCH: usize = 128 * 1024;

@@ -41,7 +41,7 @@ pub(crate) fn complain(error: &KeeperError) {
 /// A container's process is a copy of the keeper until it executes its program, so what `/proc/PID/exe` shows there
 /// must not be writable, not even when no keeper runs any more that would keep its file from being written to.
 pub(crate) fn seal() -> Result<(), KeeperError> {
-    crate::oci::sealed_again().map_err(step("execute itself from a read-only mount (are you root?)"))?;
+    crate::seal::sealed_again().map_err(step("execute itself from a read-only mount (are you root?)"))?;
     // Executed by descriptor it is called by that one's number on kernels before 6.14. Only how it is shown.
     let _ = rustix::thread::set_name(c"agent");
     Ok(())

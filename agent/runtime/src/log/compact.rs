@@ -41,7 +41,7 @@ impl Seed {
     pub fn random() -> Seed {
         use std::hash::BuildHasher;
         // Keyed by the kernel's random numbers.
-        Seed(std::hash::RandomState::new().hash_one(crate::keeper::time::now_ns()).to_le_bytes())
+        Seed(std::hash::RandomState::new().hash_one(crate::time::now_ns()).to_le_bytes())
     }
 
     /// What a file with this seed begins with.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::Line;
-use crate::keeper::time;
+use crate::time;
 
 /// No record is longer, in bytes: a piece makes at most six times its size, attributes are bounded by the engine.
 pub const MAX_RECORD: usize = 256 * 1024;

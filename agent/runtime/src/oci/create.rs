@@ -11,18 +11,18 @@ use super::bundle::{self, Loaded};
 use super::complete::complete;
 use super::error::cannot;
 use super::record::{GATE, Record, check_id, start_time};
-use super::{Console, OciError, Runtime, console, hook};
+use super::{Console, OciError, Runtime, console};
 use crate::cgroup::{Cgroup, Layout};
+use crate::channel::message::ToInit;
 use crate::container::Rootfs;
 use crate::execute::Timings;
-use crate::keeper::time;
 use crate::plan::request::{ProcessRequest, Request};
 use crate::plan::{self, HostFacts, Plan, PlanError};
 use crate::process::Staging;
 use crate::process::clone::one_thread;
-use crate::process::message::ToInit;
 use crate::process::report::{Report, hear, silent};
 use crate::process::spawn::{self, Given};
+use crate::{hook, time};
 
 /// What is asked for besides the configuration.
 #[derive(Debug)]

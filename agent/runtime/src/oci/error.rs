@@ -3,10 +3,10 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::hook::HookError;
 use super::record::Status;
 use crate::cgroup::CgroupError;
 use crate::execute::StepError;
+use crate::hook::HookError;
 use crate::plan::PlanError;
 use crate::process::{CreateError, ProcessError, StartError};
 

@@ -11,9 +11,10 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use super::create::gate_address;
 use super::error::cannot;
 use super::record::{GATE, Record, Status};
-use super::{OciError, Runtime, hook};
+use super::{OciError, Runtime};
 use crate::cgroup::Cgroup;
-use crate::process::channel::KeeperEnd;
+use crate::channel::KeeperEnd;
+use crate::hook;
 use crate::process::report;
 
 /// How long a killed container may take to be gone.

@@ -11,9 +11,9 @@ use rustix::process::{Pid, PidfdFlags};
 use serde::{Deserialize, Serialize};
 
 use super::error::cannot;
-use super::hook::HookState;
 use super::{OciError, Runtime};
 use crate::cgroup::Cgroup;
+use crate::hook::HookState;
 
 /// Where a container is in its life.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ impl Runtime {
         steps.retain(|step| !matches!(step, HostStep::LimitDevices(_)));
         let cgroup = record.cgroup()?;
         let directory = self.directory(id);
-        let mut host = Host::new(&cgroup, &directory, 0);
+        let mut host = Host::new(&cgroup, &directory, 0, crate::process::users::with_maps);
         // Version 1 wants memory within memory and swap together, whichever is raised: what does not fit yet
         // is tried again behind the others.
         steps.retain(|step| host.run(std::slice::from_ref(step), &mut Timings::default()).is_err());

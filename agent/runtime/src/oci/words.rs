@@ -9,8 +9,7 @@ use rustix::process::{WaitId, WaitIdOptions};
 
 use super::error::cannot;
 use super::{Created, OciError};
-use crate::defaults;
-use crate::keeper::time;
+use crate::{defaults, time};
 
 /// Exit code of a process that a signal ended, less the signal.
 const SIGNALLED: i32 = 128;

@@ -38,7 +38,7 @@ pub(super) fn plan(request: &Request<'_>, joined: &Joined, slots: &mut Slots) ->
     ]
     .map(|hooks| hooks.as_deref().unwrap_or_default());
     for hooks in [outside, also_outside, inside, start, after, stop] {
-        crate::oci::hook::check(hooks).map_err(|error| PlanError::new("hooks", error.to_string()))?;
+        crate::hook::check(hooks).map_err(|error| PlanError::new("hooks", error.to_string()))?;
     }
     if request.process.launcher == Launcher::Keeper && !inside.is_empty() {
         return among_host_files(request, inside, joined, slots);

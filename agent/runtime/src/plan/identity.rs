@@ -6,9 +6,9 @@ use std::path::Path;
 use oci_spec::runtime::{Capability, PosixRlimitType, Process};
 
 use super::request::{Launcher, ProcessRequest};
-use super::step::{Capabilities, HostStep, IdMap, IdMaps, InitStep, Owner, Resource};
+use super::step::{HostStep, IdMap, IdMaps, InitStep, Owner, Resource};
 use super::{Namespaces, PlanError, scheduling};
-use crate::capabilities::CapSet;
+use crate::capabilities::{CapSet, Capabilities};
 
 /// The steps that make the program who it is.
 pub(super) struct Identity {

@@ -3,9 +3,10 @@
 use std::fmt;
 
 use super::step::{
-    Attributes, Capabilities, DeviceNumber, DeviceRule, Filesystem, HostStep, InitStep, Joins, NewDevice,
-    Owner, Source, Special,
+    Attributes, DeviceNumber, DeviceRule, Filesystem, HostStep, InitStep, Joins, NewDevice, Owner, Source,
+    Special,
 };
+use crate::capabilities::Capabilities;
 use crate::container::WindowSize;
 
 impl HostStep {

@@ -9,8 +9,6 @@ use std::path::PathBuf;
 pub use host::HostStep;
 pub use init::InitStep;
 
-use crate::capabilities::CapSet;
-
 /// A descriptor opened by a host step, by position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Slot(pub usize);
@@ -155,21 +153,6 @@ pub struct Special {
     pub mode: u32,
     /// Who owns it.
     pub owner: Owner,
-}
-
-/// The five capability sets.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Capabilities {
-    /// What can ever be had.
-    pub bounding: CapSet,
-    /// What is had.
-    pub permitted: CapSet,
-    /// What counts.
-    pub effective: CapSet,
-    /// What programs with file capabilities keep.
-    pub inheritable: CapSet,
-    /// What any program keeps.
-    pub ambient: CapSet,
 }
 
 /// Scheduling of the program, in the kernel's numbers.

@@ -10,10 +10,10 @@ use std::rc::Rc;
 
 use rustix::net::SocketFlags;
 
-use super::channel::InitEnd;
 use super::exec::{Executable, NotExecuted};
-use super::message::{FromInit, ToInit};
 use super::{CreateError, Staging, init_loop};
+use crate::channel::InitEnd;
+use crate::channel::message::{FromInit, ToInit};
 use crate::execute::init::Init;
 use crate::execute::{StepError, Timings};
 use crate::plan::{Filter, ProcessPlan};

@@ -8,9 +8,9 @@
 use nix::unistd::ForkResult;
 use rustix::process::{DumpableBehavior, Pid, WaitOptions};
 
-use super::channel::InitEnd;
 use super::exec::{Executable, NotExecuted};
-use super::message::FromInit;
+use crate::channel::InitEnd;
+use crate::channel::message::FromInit;
 use crate::sys;
 use crate::sys::descriptor::{close_range, exit};
 

@@ -13,14 +13,14 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{CWD, Mode, OFlags};
 
-use super::channel::{self, InitEnd, KeeperEnd};
 use super::clone::{Cloned, Unfinished};
 use super::init::{self, Prepared};
-use super::message::ToInit;
 use super::report::{Ends, Report, hear, silent};
 use super::visit::Visit;
 use super::{CreateError, ProcessError, Staging, StartError, failed};
 use crate::cgroup::Cgroup;
+use crate::channel::message::ToInit;
+use crate::channel::{self, InitEnd, KeeperEnd};
 use crate::container::ExecSpec;
 use crate::execute::host::Host;
 use crate::execute::init::Init;
@@ -92,7 +92,7 @@ pub(crate) fn send_in(
     let prepared = Prepared::new(&plan, staging)?;
     let (channel, init_end) =
         channel::pair().map_err(|error| failed("open-channel", "the process", error))?;
-    let mut host = Host::new(cgroup, &staging.layers, 0);
+    let mut host = Host::new(cgroup, &staging.layers, 0, crate::process::users::with_maps);
     let mut visit = Visit::default();
     visit
         .enter(flag(libc::CLONE_NEWPID), inside.process)

@@ -3,9 +3,9 @@
 use std::io;
 use std::os::fd::OwnedFd;
 
-use super::channel::KeeperEnd;
-use super::message::{FromInit, Streams, ToInit};
 use super::{CreateError, ProcessError, StartError, failed};
+use crate::channel::KeeperEnd;
+use crate::channel::message::{FromInit, Streams, ToInit};
 
 /// The parent's ends of a child's standard streams.
 #[derive(Debug, Default)]

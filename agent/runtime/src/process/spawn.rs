@@ -3,19 +3,19 @@
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Instant;
 
-use super::channel::{self, KeeperEnd};
 use super::clone::{Cloned, Unfinished};
 use super::init::{self, Prepared};
-use super::message::ToInit;
 use super::report::{Ends, Report, hear, silent};
 use super::visit::Visit;
 use super::{CreateError, Gate, Spawned, Staging, failed};
 use crate::cgroup::Cgroup;
+use crate::channel::message::ToInit;
+use crate::channel::{self, KeeperEnd};
 use crate::container::ContainerSpec;
 use crate::execute::Timings;
 use crate::execute::host::Host;
 use crate::execute::init::Init;
-use crate::oci::hook::HookState;
+use crate::hook::HookState;
 use crate::plan::{Plan, plan};
 
 /// What a container gets beside its plan.
@@ -49,7 +49,7 @@ pub(crate) fn begin<'a>(
     timings: &mut Timings,
 ) -> Result<Making<'a>, CreateError> {
     let prepared = Prepared::new(&plan.process, staging)?;
-    let mut host = Host::new(cgroup, &staging.layers, plan.slots);
+    let mut host = Host::new(cgroup, &staging.layers, plan.slots, crate::process::users::with_maps);
     host.given = given.mounts.into_iter().map(Some).collect();
     let (channel, init_end) =
         channel::pair().map_err(|error| failed("open-channel", "the container", error))?;

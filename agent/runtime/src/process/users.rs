@@ -106,7 +106,7 @@ pub(crate) fn maps_of(pid: i32) -> io::Result<IdMaps> {
         Some(IdMap { container: numbers.next()??, host: numbers.next()??, size: numbers.next()?? })
     };
     let runs = |file: &str| -> io::Result<Vec<IdMap>> {
-        Ok(crate::cgroup::read_text(&open(pid, file, OFlags::RDONLY)?)?.lines().filter_map(run).collect())
+        Ok(crate::sys::read_text(&open(pid, file, OFlags::RDONLY)?)?.lines().filter_map(run).collect())
     };
     Ok(IdMaps { uids: runs("uid_map")?, gids: runs("gid_map")? })
 }

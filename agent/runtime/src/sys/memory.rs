@@ -20,7 +20,7 @@ pub fn share_arenas() {
 /// they are.
 pub(crate) fn replace_arguments(title: &[u8]) {
     let opened = rustix::fs::open("/proc/self/stat", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
-    let read = opened.map_err(std::io::Error::from).and_then(|file| crate::cgroup::read_text(&file));
+    let read = opened.map_err(std::io::Error::from).and_then(|file| super::read_text(&file));
     let Ok(stat) = read else { return };
     // Counted from the state, the third field: the name before it may have blanks and parentheses.
     let fields = stat.rsplit_once(") ").map(|(_, rest)| rest.split(' ')).into_iter().flatten();

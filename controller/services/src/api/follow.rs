@@ -5,7 +5,6 @@ use std::sync::Arc;
 use container_spec::image::with_digest;
 use controller_base::clock::clock;
 use controller_core::{Command, Service, ServiceSpec};
-use controller_registry::api::trust;
 use controller_registry::{login, resolve};
 
 use crate::Context;
@@ -47,7 +46,7 @@ pub(crate) async fn check_trust(context: &Context, update: &Update) -> Result<()
     let Update { service, spec, digest } = update;
     let auth = login::kept(&context.ca, service, &spec.container.image);
     let image = with_digest(&spec.container.image, Some(digest));
-    trust::admit(&context.registry, spec, &image, auth, Some(service))
+    controller_registry::trust::admit(&context.registry, spec, &image, auth, Some(service))
         .await
         .map(drop)
         .map_err(|error| error.to_string())

@@ -10,7 +10,6 @@ use controller_base::telemetry::current_traceparent;
 use controller_consensus::store::ProposeError;
 use controller_core::forecast::{Forecast, Move, forecast};
 use controller_core::{Availability, Command, ServiceId, State, TaskId, explain, schedule};
-use controller_registry::api::trust;
 use proto::v1::plan_service_request::Change;
 use proto::v1::steer_server::Steer;
 use proto::{Reply, v1};
@@ -47,7 +46,12 @@ impl Steer for Context {
             let previous = service.previous_spec.as_ref().map(|old| convert::spec_to_wire(&old.spec));
             access::check_spec(&state, &caller, previous.as_ref(), None)?;
             if let Some(previous) = &service.previous_spec {
-                trust::admit_rollback(&self.registry, &previous.spec, previous.digest.as_deref()).await?;
+                controller_registry::trust::admit_rollback(
+                    &self.registry,
+                    &previous.spec,
+                    previous.digest.as_deref(),
+                )
+                .await?;
             }
             // The specification that was checked: an older version is refused anyway, and a future one must be too.
             request.restore_at_version = request.restore_at_version.min(service.version);
@@ -58,7 +62,12 @@ impl Steer for Context {
                 warnings = controller_core::volume::plan::keep_data(&state, &service.spec, &mut spec);
             }
             access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
-            trust::admit_rollback(&self.registry, &spec, revision.template.digest.as_deref()).await?;
+            controller_registry::trust::admit_rollback(
+                &self.registry,
+                &spec,
+                revision.template.digest.as_deref(),
+            )
+            .await?;
             // The revision that was checked, also if another change comes first.
             request.to = revision.spec_version;
             with_its_data = (!warnings.is_empty()).then(|| Command::UpdateService {

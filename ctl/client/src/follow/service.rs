@@ -3,9 +3,10 @@
 
 use std::time::{Duration, Instant};
 
+use proto::v1::convergence::State;
+use proto::v1::service_spec::Mode;
 use proto::v1::{
-    Service, ServiceSpec, UpdateStatus, WatchServiceRequest, WatchServiceResponse, convergence::State,
-    service_spec::Mode, update_status,
+    Service, ServiceSpec, UpdateStatus, WatchServiceRequest, WatchServiceResponse, update_status,
 };
 
 use super::last_log_lines::last_log_lines;
@@ -13,7 +14,6 @@ use super::reconnect::{connection_lost, retry_watch, watch_ended};
 use crate::connect::Control;
 use crate::error::{CommandError, Kind};
 use crate::event::Progress;
-use crate::service::is_same_spec;
 
 /// Whether its tasks are meant to end.
 pub fn is_job(service: &Service) -> bool {
@@ -172,6 +172,16 @@ async fn watch(
         }
     }
     Err(watch_ended())
+}
+
+/// Whether two specifications differ at most by steps of autoscaling.
+pub(crate) fn is_same_spec(one: Option<&ServiceSpec>, other: Option<&ServiceSpec>) -> bool {
+    match one.zip(other) {
+        Some((one, other)) if one.autoscale.is_some() => {
+            *one == ServiceSpec { replicas: one.replicas, ..other.clone() }
+        }
+        _ => one == other,
+    }
 }
 
 #[cfg(test)]

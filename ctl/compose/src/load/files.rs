@@ -6,8 +6,9 @@ use super::{VALUE, discover};
 use crate::error::{Error, Position, suggestion};
 use crate::merge::{merge, settle};
 use crate::node::{Node, Tag, Value};
-use crate::normalize::{Context, normalize};
+use crate::normalize::normalize;
 use crate::session::Session;
+use crate::shape::Context;
 use crate::variables::{Variables, interpolate};
 use crate::{schema, yaml};
 

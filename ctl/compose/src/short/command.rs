@@ -2,7 +2,7 @@
 
 use super::Long;
 use crate::node::{Node, Value};
-use crate::normalize::Context;
+use crate::shape::Context;
 
 /// A health check that is a string runs in a shell.
 pub(crate) fn test(node: Node, _: &Context<'_>) -> Long {

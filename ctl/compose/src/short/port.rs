@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::Long;
 use crate::node::{Node, Tag, Value};
-use crate::normalize::Context;
+use crate::shape::Context;
 
 /// A range becomes one item for each port.
 pub(crate) fn ports(node: Node, context: &Context<'_>) -> Long {

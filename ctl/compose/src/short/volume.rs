@@ -5,10 +5,9 @@ use std::path::Path;
 use container_spec::windows::{has_drive, slashed};
 
 use super::Long;
-use crate::load::RELATIVE;
-use crate::node::Node;
-use crate::normalize::Context;
+use crate::node::{Node, RELATIVE};
 use crate::session::clean;
+use crate::shape::Context;
 
 pub(crate) fn mount(node: Node, context: &Context<'_>) -> Long {
     let mut mount = match node.text() {
@@ -23,7 +22,7 @@ pub(crate) fn mount(node: Node, context: &Context<'_>) -> Long {
         let is_in_home = source.starts_with('~');
         mount.set("source", context.absolute(source));
         mount.set(RELATIVE, is_relative);
-        mount.set(crate::load::IN_HOME, is_in_home);
+        mount.set(crate::node::IN_HOME, is_in_home);
     }
     if !mount.text_of("target").is_empty() {
         mount.set("target", slashed(&clean(Path::new(mount.text_of("target")))));

@@ -10,6 +10,7 @@ use proto::v1::{ContainerSpec, Placement, RestartPolicy, ServiceSpec, UpdatePoli
 
 use super::extensions;
 use super::keys::{Keys, MILLISECONDS, SECONDS, unless_empty};
+use crate::extension;
 
 const MODES: [(&str, Mode); 4] = [
     ("replicated", Mode::Replicated),
@@ -30,9 +31,9 @@ pub(super) fn fill(
         spec.schedule = Some(schedule);
         spec.run_timeout_seconds = timeout;
     }
-    spec.autoscale = extensions::policy::<Autoscale>(service, extensions::AUTOSCALE);
-    spec.follow = extensions::policy::<Follow>(service, extensions::FOLLOW);
-    spec.canary = extensions::policy::<Canary>(service, extensions::CANARY);
+    spec.autoscale = extensions::policy::<Autoscale>(service, extension::AUTOSCALE);
+    spec.follow = extensions::policy::<Follow>(service, extension::FOLLOW);
+    spec.canary = extensions::policy::<Canary>(service, extension::CANARY);
     let is_job = is_awaited || spec.schedule.is_some();
     let mode = match deploy.choice("mode", &MODES).unwrap_or_default() {
         Mode::Replicated if is_job => Mode::ReplicatedJob,

@@ -7,35 +7,8 @@ use container_spec::settings::unless_off;
 use proto::v1::Schedule;
 
 use super::keys::Keys;
+use crate::extension::{AUTOSCALE, CANARY, ENV, PLACES, SCHEDULE};
 use crate::node::Node;
-
-pub(super) const ALLOW_OVERLAP: &str = "x-allow-overlap";
-pub(super) const AUTOSCALE: &str = "x-autoscale";
-pub(super) const BACKUP: &str = "x-backup";
-pub(super) const CANARY: &str = "x-update-canary";
-pub(super) const FOLLOW: &str = "x-follow";
-pub(super) const PER_NODE: &str = "x-per-node";
-pub(super) const ROUTE: &str = "x-route";
-const ENV: &str = "x-env";
-const SCHEDULE: &str = "x-schedule";
-
-/// Each key, and where it belongs.
-const PLACES: [(&str, &str); 9] = [
-    (BACKUP, "volumes.NAME, at the top level"),
-    (ALLOW_OVERLAP, "services.NAME"),
-    (AUTOSCALE, "services.NAME"),
-    (CANARY, "services.NAME"),
-    (ENV, "an item of services.NAME.secrets"),
-    (FOLLOW, "services.NAME"),
-    (PER_NODE, "volumes.NAME, at the top level"),
-    (ROUTE, "services.NAME"),
-    (SCHEDULE, "services.NAME"),
-];
-
-/// Whether a key is one of Roadstead's.
-pub(crate) fn is_known(key: &str) -> bool {
-    PLACES.iter().any(|(known, _)| *known == key)
-}
 
 /// The warning for an `x-` key that nothing has read, if it looks like one of Roadstead's.
 pub(super) fn misplaced(key: &str, value: &Node, is_top_level: bool) -> Option<String> {

@@ -6,9 +6,11 @@ use container_spec::isolation::{Device, Isolation};
 use container_spec::mount::{Kind, Mount, Spread, Storage};
 
 use super::keys::Keys;
-use super::{ProjectMount, SHARED_VOLUME_LABEL, Stack, extensions};
+use super::{ProjectMount, SHARED_VOLUME_LABEL, Stack};
 use crate::error::Position;
-use crate::load::{RELATIVE, SHARES_VOLUMES};
+use crate::extension;
+use crate::load::SHARES_VOLUMES;
+use crate::node::RELATIVE;
 
 const KINDS: [(&str, Kind); 4] =
     [("volume", Kind::Volume), ("bind", Kind::Bind), ("tmpfs", Kind::Tmpfs), ("image", Kind::Image)];
@@ -170,7 +172,7 @@ fn item(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<Volume> {
     }
     let is_relative = keys.has(RELATIVE);
     let directory = &stack.project.directory;
-    let is_in_home = keys.has(crate::load::IN_HOME) && project_path(&mount, is_relative, directory).is_none();
+    let is_in_home = keys.has(crate::node::IN_HOME) && project_path(&mount, is_relative, directory).is_none();
     let project_path = project_path(&mount, is_relative || is_in_home, directory);
     // The deploy replaces this source. Until then it has to pass as a path of Linux.
     if project_path.is_some() && !mount.source.starts_with('/') {
@@ -202,7 +204,7 @@ fn volume(keys: &Keys<'_>, mount: &mut Mount, stack: &Stack<'_>) {
         return;
     };
     mount.source = volume.text("name");
-    mount.volume.per_node = volume.extension_flag(extensions::PER_NODE);
+    mount.volume.per_node = volume.extension_flag(extension::PER_NODE);
     mount.volume.external = volume.flag("external");
     if mount.volume.external {
         mount.volume.labels.clear();

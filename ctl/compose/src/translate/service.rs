@@ -5,15 +5,14 @@ use std::time::Duration;
 use container_spec::Invalid;
 use container_spec::health::Healthcheck;
 use container_spec::isolation::NetworkMode;
-use container_spec::task::Hook;
-use container_spec::task::TaskOptions;
-use proto::v1::ComposeService;
+use container_spec::task::{Hook, TaskOptions};
 use proto::v1::stack_dependency::Condition;
-use proto::v1::{ContainerSpec, Logging, ServiceSpec, StackDependency, StackService};
+use proto::v1::{ComposeService, ContainerSpec, Logging, ServiceSpec, StackDependency, StackService};
 
 use super::keys::{Keys, MILLISECONDS, SECONDS, unless_empty};
-use super::mounts::Volume;
-use super::{Stack, deploy, extensions, files, isolation, mounts, networks, ports, resources};
+use super::mounts::{self, Volume};
+use super::{Stack, deploy, files, isolation, networks, ports, resources};
+use crate::extension;
 
 const REFUSED: [(&str, &str); 6] = [
     (
@@ -48,7 +47,7 @@ const IGNORED: [(&str, &str); 4] = [
 
 pub(super) fn service(name: &str, keys: &Keys<'_>, volumes: Vec<Volume>, stack: &Stack<'_>) -> StackService {
     // Loading has applied `profiles` and `label_file`; `attach` only chooses what `docker compose up` prints.
-    keys.skip(&["build", "develop", "profiles", "label_file", "attach", extensions::ROUTE]);
+    keys.skip(&["build", "develop", "profiles", "label_file", "attach", extension::ROUTE]);
     // The first two have become `volumes`. An image's tag is looked up at each deploy.
     keys.skip(&["volumes", "volumes_from", "pull_refresh_after"]);
     REFUSED.iter().for_each(|(key, message)| keys.refuse(key, message));
@@ -87,7 +86,7 @@ pub(super) fn service(name: &str, keys: &Keys<'_>, volumes: Vec<Volume>, stack: 
         read_only: keys.flag("read_only"),
         terminal: keys.flag("tty"),
         stdin: keys.flag("stdin_open"),
-        allow_overlap: keys.extension_flag(extensions::ALLOW_OVERLAP),
+        allow_overlap: keys.extension_flag(extension::ALLOW_OVERLAP),
         post_start: hooks(keys, "post_start"),
         pre_stop: hooks(keys, "pre_stop"),
     };

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use container_spec::mount::{VolumeOptions, backup::OPT_OUT_LABEL, cluster};
+use container_spec::mount::backup::OPT_OUT_LABEL;
+use container_spec::mount::{VolumeOptions, cluster};
 
 use super::Stack;
-use super::extensions::BACKUP;
 use super::keys::Keys;
+use crate::extension::BACKUP;
 
 /// Sets driver and options.
 pub(super) fn read(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut VolumeOptions) {

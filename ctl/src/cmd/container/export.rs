@@ -11,10 +11,10 @@ use proto::v1::read_files_response::Message;
 
 use super::copy;
 use crate::archive::Whole;
-use crate::cli::output_flag::{self, OutputFlag};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::output;
+use crate::output::flag::{self, OutputFlag};
+use crate::output::{self};
 
 /// Export a container's file system as a tar archive
 #[derive(Debug, clap::Args)]
@@ -31,7 +31,7 @@ impl OutputFlag for Args {
     const HELP: &str = "Same as --file, for any file name but table and json";
 
     fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
-        output_flag::set_file(&mut self.file, value)
+        flag::set_file(&mut self.file, value)
     }
 }
 

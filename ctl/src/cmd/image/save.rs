@@ -8,10 +8,10 @@ use std::process::ExitCode;
 use proto::v1::SaveImagesRequest;
 
 use crate::archive::Whole;
-use crate::cli::output_flag::{self, OutputFlag};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::output;
+use crate::output::flag::{self, OutputFlag};
+use crate::output::{self};
 
 /// Save images to a tar archive in OCI image layout, which `docker load` can also read
 #[derive(Debug, clap::Args)]
@@ -32,7 +32,7 @@ impl OutputFlag for Args {
     const HELP: &str = "Same as --file, for any file name but table and json";
 
     fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
-        output_flag::set_file(&mut self.file, value)
+        flag::set_file(&mut self.file, value)
     }
 }
 

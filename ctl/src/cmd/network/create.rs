@@ -7,12 +7,12 @@ use proto::v1::{CreateNetworkRequest, NetworkSpec};
 
 use super::addresses::Addresses;
 use super::cluster;
-use crate::cli::output_flag::{self, OutputFlag};
 use crate::cmd::container::refused::{List, Refusal, Refused, switch, valued};
 use crate::cmd::volume::pair;
 use crate::error::CommandError;
 use crate::global::Global;
-use crate::output;
+use crate::output::flag::{self, OutputFlag};
+use crate::output::{self};
 
 /// Create a network
 #[derive(Debug, clap::Args)]
@@ -54,7 +54,7 @@ impl OutputFlag for Args {
     const HELP: &str = "Same as --opt, except that table or json selects the output format";
 
     fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
-        self.opt.push(pair(output_flag::text(value)?)?);
+        self.opt.push(pair(flag::text(value)?)?);
         Ok(())
     }
 }

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 
 use proto::v1::{CreateClusterVolumeRequest, CreateVolumeRequest};
 
-use crate::cli::output_flag::{self, OutputFlag};
 use crate::cmd::container::refused::{List, Refusal, Refused, valued};
 use crate::error::CommandError;
 use crate::global::Global;
-use crate::output;
+use crate::output::flag::{self, OutputFlag};
+use crate::output::{self};
 
 /// Create a volume
 #[derive(Debug, clap::Args)]
@@ -56,7 +56,7 @@ impl OutputFlag for Args {
     const HELP: &str = "Same as --opt, except that table or json selects the output format";
 
     fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
-        self.opt.push(super::pair(output_flag::text(value)?)?);
+        self.opt.push(super::pair(flag::text(value)?)?);
         Ok(())
     }
 }

@@ -11,9 +11,7 @@ use proto::v1::steer_client::SteerClient;
 
 use super::{APPLY_TIMEOUT, Plan, Step, service};
 use crate::Result;
-use crate::page::services::spec;
-use crate::page::stacks::differences;
-use crate::page::tasks::is_alive;
+use crate::objects::{differences, is_alive, spec};
 use crate::view::View;
 
 pub(super) async fn roll_back_stack(view: &View, plan: &mut Plan) -> Result<Step> {

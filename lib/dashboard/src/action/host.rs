@@ -10,7 +10,7 @@ use super::{APPLY_TIMEOUT, Plan, Step};
 use crate::ui::list;
 use crate::url::Url;
 use crate::view::View;
-use crate::{Result, Transport, terminal};
+use crate::{Result, Transport, shell};
 
 fn agent(view: &View) -> Transport {
     view.agent(view.url.get("node")).with_timeout(APPLY_TIMEOUT)
@@ -31,10 +31,10 @@ pub(super) async fn open_terminal(view: &View, plan: &mut Plan) -> Result<Step> 
     describe(view, plan, "exec", "Runs a shell in the container, in a new tab. Closing the tab ends it.")
         .await?;
     let name = view.url.get("name");
-    let shell = terminal::shell(&view.url);
-    plan.command = terminal::command(view, name);
+    let shell = shell::shell(&view.url);
+    plan.command = shell::command(view, name);
     plan.input = html! {
-        label { "Shell" select name="value" { @for it in terminal::SHELLS { (list::option(it, it, shell)) } } }
+        label { "Shell" select name="value" { @for it in shell::SHELLS { (list::option(it, it, shell)) } } }
     };
     Ok(Step::Open(Url::object("terminal", name).with("node", view.url.get("node")).with("value", shell)))
 }

@@ -8,7 +8,7 @@ use proto::v1::{self, Service, UpdateServiceRequest};
 use tonic::Status;
 
 use super::{APPLY_TIMEOUT, Plan, Step};
-use crate::page::services::{image, spec, stack};
+use crate::objects::{image, spec, stack};
 use crate::ui::{Tone, list};
 use crate::view::View;
 use crate::{Result, format};

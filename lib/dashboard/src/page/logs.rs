@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use maud::{Markup, html};
 use proto::v1::ServiceLogsRequest;
 
-use super::Page;
-use super::services::{self, spec, stack};
+use super::{Page, services};
 use crate::log::{MAX_LINES, Query};
+use crate::objects::{spec, stack};
 use crate::ui::range::{self, Range};
 use crate::ui::{self, list};
 use crate::view::{View, has_service};

@@ -15,7 +15,7 @@ use crate::ui::usage::{DISK, Graphs, HOST_CPU, MEMORY, NETWORK};
 use crate::ui::{self, Badge, Tone, fact, finding};
 use crate::url::Url;
 use crate::view::{Usage, View};
-use crate::{Result, action, format};
+use crate::{Result, action, format, objects};
 
 /// Of all nodes of a page together.
 const MAX_BLOCKS: usize = 400;
@@ -101,7 +101,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
     let table = list::table(&headings, &listing.items, |node| {
         let meters = meters(node, &usage);
         let own: Vec<_> =
-            tasks.iter().filter(|task| task.node_id == node.id && tasks::is_alive(task)).collect();
+            tasks.iter().filter(|task| task.node_id == node.id && objects::is_alive(task)).collect();
         let services: BTreeSet<_> = own.iter().map(|task| task.service_name.clone()).collect();
         html! {
             td { (ui::link("nodes", &node.name)) small { (services::host(node)) } }

@@ -7,8 +7,8 @@ use maud::{Markup, html};
 use proto::v1::service_spec::Mode;
 use proto::v1::{self, Service, Task, UsageKind};
 
-use super::services::{self, spec};
-use super::{Page, events, routes, tasks};
+use super::{Page, events, routes, services, tasks};
+use crate::objects::{self, spec};
 use crate::ui::usage::{CPU, DISK_IO, Graphs, LATENCY, MEMORY, NETWORK, REQUESTS, TASK_HISTORY_MS};
 use crate::ui::{self, Tone, fact, finding, list, range};
 use crate::url::Url;
@@ -44,9 +44,9 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
         .panel {
             dl.summary {
                 (fact("Replicas", services::replicas(&service)))
-                (fact("Image", ui::lines([format::image(services::image(&service))])))
+                (fact("Image", ui::lines([format::image(objects::image(&service))])))
                 (fact("Address", ui::few(services::addresses(&service, &nodes.unwrap_or_default()))))
-                (fact("Stack", ui::link("stacks", services::stack(&service))))
+                (fact("Stack", ui::link("stacks", objects::stack(&service))))
                 (fact("Changed", ui::ago(service.updated_at_ms)))
                 @if service.next_run_ms > 0 { (fact("Next run", ui::ago(service.next_run_ms))) }
             }
@@ -64,7 +64,7 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
 /// The tasks that are alive, by revision and state.
 fn rollout(service: &Service, tasks: &[Task]) -> Markup {
     let mut revisions = BTreeMap::<_, Vec<_>>::new();
-    for task in tasks.iter().filter(|task| tasks::is_alive(task)) {
+    for task in tasks.iter().filter(|task| objects::is_alive(task)) {
         revisions.entry(Reverse(task.spec_version)).or_default().push(task);
     }
     html! {
@@ -92,7 +92,7 @@ fn graphs(view: &View, service: &Service, tasks: &[Task]) -> Graphs {
         graphs.metrics = &[REQUESTS, LATENCY, CPU, MEMORY];
     }
     let is_recent =
-        |task: &&Task| tasks::is_alive(task) || task.state_since_ms + TASK_HISTORY_MS > view.now_ms;
+        |task: &&Task| objects::is_alive(task) || task.state_since_ms + TASK_HISTORY_MS > view.now_ms;
     let mut recent: Vec<_> = tasks.iter().filter(is_recent).collect();
     graphs.controls = html! {
         @if is_per_task && recent.len() > ui::COLOURS { span.muted { (ui::COLOURS) " of " (recent.len()) " tasks" } }
@@ -102,12 +102,12 @@ fn graphs(view: &View, service: &Service, tasks: &[Task]) -> Graphs {
         }
     };
     if is_per_task {
-        recent.sort_by_key(|task| (!tasks::is_alive(task), task.slot));
+        recent.sort_by_key(|task| (!objects::is_alive(task), task.slot));
         recent.truncate(ui::COLOURS);
         graphs.kind = UsageKind::Task;
         graphs.metrics = &[CPU, MEMORY];
         graphs.names = recent.iter().map(|task| task.id.clone()).collect();
-        let label = |task: &&Task| tasks::name(task) + if tasks::is_alive(task) { "" } else { " (ended)" };
+        let label = |task: &&Task| tasks::name(task) + if objects::is_alive(task) { "" } else { " (ended)" };
         graphs.labels = recent.iter().map(label).collect();
     }
     graphs

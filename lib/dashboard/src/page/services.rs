@@ -1,15 +1,14 @@
 //! The table of services: what runs, whether it is healthy, and where to open it.
 
 use std::cmp::Reverse;
-use std::sync::LazyLock;
 
-use container_spec::task::STACK_LABEL;
 use maud::{Markup, html};
 use proto::v1::service_spec::Mode;
 use proto::v1::update_status::State;
-use proto::v1::{self, Service, ServiceSpec, UsageKind};
+use proto::v1::{self, Service, UsageKind};
 
 use super::{Page, routes};
+use crate::objects::{image, spec};
 use crate::ui::graph::{self, Axis};
 use crate::ui::list::{self, Listing};
 use crate::ui::{self, Badge, Tone, finding, usage};
@@ -18,19 +17,6 @@ use crate::{Result, format};
 
 const SPARKLINE_MS: u64 = 15 * 60_000;
 const SPARKLINE_POINTS: u32 = 24;
-
-pub(crate) fn spec(service: &Service) -> &ServiceSpec {
-    static EMPTY: LazyLock<ServiceSpec> = LazyLock::new(ServiceSpec::default);
-    service.spec.as_ref().unwrap_or(&EMPTY)
-}
-
-pub(crate) fn image(service: &Service) -> &str {
-    spec(service).container.as_ref().map_or("", |container| &container.image)
-}
-
-pub(crate) fn stack(service: &Service) -> &str {
-    spec(service).labels.get(STACK_LABEL).map_or("", String::as_str)
-}
 
 pub(super) fn is_job(service: &Service) -> bool {
     matches!(spec(service).mode(), Mode::ReplicatedJob | Mode::GlobalJob)

@@ -7,8 +7,8 @@ use proto::v1::stack_revision::State;
 use proto::v1::{self, Stack, StackRevision, UsageKind};
 use tonic::Status;
 
-use super::services::{self, spec};
-use super::{Page, events};
+use super::{Page, events, services};
+use crate::objects::{self, differences, spec};
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{CPU, Graphs, MEMORY, REQUESTS};
 use crate::ui::{self, Badge, Tone, finding};
@@ -20,8 +20,8 @@ use crate::{Result, action, format};
 async fn all(view: &View) -> Result<BTreeMap<String, Stack>> {
     let listed = view.stacks().list_stacks(v1::ListStacksRequest {}).await?.into_inner().stacks;
     let mut stacks = BTreeMap::<String, Stack>::new();
-    for service in view.services().await?.into_iter().filter(|it| !services::stack(it).is_empty()) {
-        let name = services::stack(&service).to_owned();
+    for service in view.services().await?.into_iter().filter(|it| !objects::stack(it).is_empty()) {
+        let name = objects::stack(&service).to_owned();
         stacks.entry(name.clone()).or_insert(Stack { name, ..Stack::default() }).services.push(service);
     }
     stacks.extend(listed.into_iter().map(|stack| (stack.name.clone(), stack)));
@@ -42,21 +42,6 @@ fn outcome(revision: &StackRevision) -> Badge {
 fn state(view: &View, stack: &Stack) -> Badge {
     let services = stack.services.iter().map(|service| services::state(view, service));
     services.chain(stack.revisions.last().map(outcome)).max().unwrap_or_else(|| Tone::Idle.badge("empty"))
-}
-
-pub(crate) fn differences(differences: &[v1::StackDifference]) -> Markup {
-    html! {
-        ul.differences {
-            @for it in differences {
-                li {
-                    span.tag { (format::variant(it.action().as_str_name(), "ACTION_")) }
-                    " " (it.kind) " " strong { (it.name) }
-                    " " span.muted { (it.rollout) }
-                    (ui::lines(it.details.clone()))
-                }
-            }
-        }
-    }
 }
 
 pub(super) async fn list(view: &View) -> Result<Page> {

@@ -8,6 +8,7 @@ use tonic::{Code, Status};
 
 use super::engine::containers;
 use super::{Page, events, logs};
+use crate::objects::is_alive;
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{CPU, Graphs, MEMORY, NETWORK};
 use crate::ui::{self, Badge, Tone, fact, range};
@@ -20,10 +21,6 @@ const NODE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 pub(super) fn name(task: &Task) -> String {
     format!("{}.{}", task.service_name, task.slot)
-}
-
-pub(crate) fn is_alive(task: &Task) -> bool {
-    task.state() < TaskState::Complete
 }
 
 /// It names the service too, so that it still leads to the log when the task is gone.

@@ -7,8 +7,8 @@ use proto::v1::cluster_volumes_client::ClusterVolumesClient;
 use proto::v1::{self, ClusterVolume, UsageKind};
 use tonic::Status;
 
-use super::services::spec;
 use super::{Page, events};
+use crate::objects::spec;
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{DISK, Graphs};
 use crate::ui::{self, Badge, Tone, finding};

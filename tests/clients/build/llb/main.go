@@ -10,8 +10,8 @@ import (
 
 	"github.com/moby/buildkit/client"
 	"github.com/moby/buildkit/client/llb"
-	gateway "github.com/moby/buildkit/frontend/gateway/client"
-	"github.com/moby/buildkit/frontend/gateway/grpcclient"
+	gateway "github.com/moby/buildkit/frontend/server/client"
+	"github.com/moby/buildkit/frontend/server/grpcclient"
 )
 
 func must[T any](value T, err error) T {

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
 
-use itest::{dev, programs, stand_ins, wait};
+use itest::{processes, programs, stand_ins, wait};
 
 use super::{Project, on_two_nodes, runs};
 use crate::{SOON, failure};
@@ -99,7 +99,7 @@ fn a_command_has_the_settings_and_data_of_its_service_and_leaves_nothing() {
         project.refused("service run nothing true", 125, "no service");
 
         let interrupted = spawn(project);
-        dev::kill(interrupted.id(), "INT");
+        processes::kill(interrupted.id(), "INT");
         assert_eq!(interrupted.wait_with_output().expect("it ends").status.code(), Some(130));
         assert_eq!(inventory(project), before);
 

@@ -12,11 +12,12 @@ use super::poller::Target;
 use super::requests::Refused;
 use super::verbs::{attachable, in_state};
 use crate::container::ExecSpec;
+use crate::keeper::Exit;
 use crate::keeper::execution::{Entering, Execution, Gate, Running, Stage};
 use crate::keeper::protocol::{ContainerState, ErrorKind, Reply};
 use crate::keeper::stream::Streams;
-use crate::keeper::{Exit, time};
 use crate::process::{ProcessError, Progress, StartError, join};
+use crate::time;
 
 /// So many further processes may live in one container.
 const MAX_LIVING: usize = 256;

@@ -8,11 +8,12 @@ use rustix::process::{WaitId, WaitIdOptions};
 
 use super::Server;
 use super::poller::Target;
+use crate::keeper::Exit;
 use crate::keeper::attach::Sent;
 use crate::keeper::held::Phase;
 use crate::keeper::protocol::{ContainerState, Reply};
 use crate::keeper::stream::Finished;
-use crate::keeper::{Exit, time};
+use crate::time;
 
 impl Server {
     pub(super) fn process_ended(&mut self, id: &str) {

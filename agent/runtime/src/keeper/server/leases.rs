@@ -14,7 +14,7 @@ use super::Server;
 use super::poller::{Poller, Target, Watched};
 use super::requests::Refused;
 use crate::keeper::protocol::{ErrorKind, Reply};
-use crate::keeper::time::boot_ms;
+use crate::time::boot_ms;
 
 /// Deadlines by container, on `CLOCK_BOOTTIME`, which goes on while the host sleeps.
 #[derive(Debug)]

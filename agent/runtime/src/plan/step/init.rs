@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use oci_spec::runtime::Hook;
 
-use super::{Attributes, Capabilities, Filesystem, Joins, Owner, Schedule, Slot, Source, Special};
-use crate::capabilities::CapSet;
+use super::{Attributes, Filesystem, Joins, Owner, Schedule, Slot, Source, Special};
+use crate::capabilities::{CapSet, Capabilities};
 use crate::container::WindowSize;
 
 /// A step of the child.

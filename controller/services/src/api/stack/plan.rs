@@ -16,7 +16,6 @@ use controller_core::{
     ADMIN, Action, Command, Difference, NetworkSpec, PublishedPort, Refusal, StackContent, StackNetwork,
     StackRevision, StackState, StackStep, State, Timestamp, is_of_stack, routes, try_apply,
 };
-use controller_registry::api::trust;
 use controller_routes::check;
 use controller_volumes::api::{backup, cluster_volume, data};
 use controller_volumes::record;
@@ -190,8 +189,12 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
         Goal::RollBack { number, with_volumes } => {
             let earlier = earlier(&state, &name, number)?;
             for service in &earlier.content.services {
-                let warnings =
-                    trust::admit_rollback(&context.registry, &service.spec, service.digest.as_deref()).await;
+                let warnings = controller_registry::trust::admit_rollback(
+                    &context.registry,
+                    &service.spec,
+                    service.digest.as_deref(),
+                )
+                .await;
                 trial.warnings.extend(warnings.map_err(about("service", &service.spec.name))?);
             }
             revision.restores = Some(earlier.number);

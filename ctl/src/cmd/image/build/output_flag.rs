@@ -3,14 +3,14 @@
 use std::ffi::OsStr;
 
 use super::Args;
-use crate::cli::output_flag::{self, OutputFlag};
+use crate::output::flag::{self, OutputFlag};
 
 impl OutputFlag for Args {
     const VALUE_NAME: &str = "DESTINATION";
     const HELP: &str = "Same as --export, except that table or json selects the output format";
 
     fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
-        self.export.push(output_flag::text(value)?.to_owned());
+        self.export.push(flag::text(value)?.to_owned());
         Ok(())
     }
 }

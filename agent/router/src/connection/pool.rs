@@ -1,9 +1,5 @@
 //! One worker's connections to tasks.
 
-mod send;
-mod socket;
-mod tls;
-
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -18,11 +14,9 @@ use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use self::send::Failure;
-use self::socket::Socket;
-pub(crate) use self::tls::{Connector, Connectors};
-use crate::connection::Io;
-use crate::proxy::Upload;
+use super::upload::Upload;
+use crate::socket::Io;
+use crate::socket::task::Socket;
 use crate::table::Task;
 use crate::{Protocol, clock};
 
@@ -38,7 +32,7 @@ const MAX_STREAMS: u32 = 100;
 pub(crate) const WINDOW: u32 = 256 << 10;
 pub(crate) const BUFFER: usize = 64 << 10;
 
-type Http2 = h2::client::SendRequest<Bytes>;
+pub(crate) type Http2 = h2::client::SendRequest<Bytes>;
 
 #[derive(Default)]
 pub(crate) struct Pool(Mutex<BTreeMap<Key, Open>>);
@@ -96,10 +90,10 @@ fn is_open(sender: &Http2) -> bool {
 pub(crate) struct Lease {
     pool: Arc<Pool>,
     key: Key,
-    sender: Sender,
+    pub(crate) sender: Sender,
 }
 
-enum Sender {
+pub(crate) enum Sender {
     /// `None` once the connection is not to be reused.
     Http1(Option<http1::SendRequest<Upload>>),
     Http2(Arc<Http2>),
@@ -129,7 +123,7 @@ impl Pool {
     ) -> io::Result<Lease> {
         let deadline = Instant::now() + timeout;
         let stream = timeout_at(deadline, TcpStream::connect(task.address)).await??;
-        crate::listener::tune(&stream)?;
+        crate::socket::tune(&stream)?;
         let socket = Socket(stream);
         let sender = match &task.tls {
             None => handshake(socket, task.protocol == Protocol::H2c && !is_upgrade).await?,

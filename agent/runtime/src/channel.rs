@@ -3,6 +3,8 @@
 //! Two ends with a role each, so that neither can say what only the other may. A child whose keeper is gone
 //! reads the end of the channel and leaves; a keeper never waits for a child longer than [`TIMEOUT`].
 
+pub(crate) mod message;
+
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
@@ -15,7 +17,7 @@ use rustix::net::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::message::{FromInit, ToInit};
+use self::message::{FromInit, ToInit};
 
 /// How long the keeper waits for a child before it gives it up.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -11,9 +11,10 @@ use http::{HeaderMap, Request, Response};
 use hyper::body::Body;
 use hyper::client::conn::TrySendError;
 
-use super::{BUFFER, Http2, Lease, Sender};
+use crate::connection::pool::{BUFFER, Http2, Lease, Sender};
+use crate::connection::upload::Upload;
 use crate::inbound::{Inbound, send_http2};
-use crate::proxy::{Relay, Upload};
+use crate::proxy::relay::Relay;
 
 /// Why there is no response.
 pub(crate) enum Failure {

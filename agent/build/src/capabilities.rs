@@ -8,11 +8,11 @@ use buildkit::control::types::{BuildkitVersion, WorkerRecord};
 
 use crate::graph::platform_to;
 
-pub(super) const GATEWAY: &str = "solve.base resolveimage resolveimage.resolvemode readfile readdir statfile return returnmap
+pub(crate) const GATEWAY: &str = "solve.base resolveimage resolveimage.resolvemode readfile readdir statfile return returnmap
     importcaches proto.refarray reference.output frontend.caps frontend.inputs gateway.solve.metadata gateway.solve.evaluate
     gateway.evaluate gateway.warnings source.metaresolver";
 
-pub(super) const LLB: &str = "source.image source.image.resolvemode source.ocilayout
+pub(crate) const LLB: &str = "source.image source.image.resolvemode source.ocilayout
     source.local source.local.unique source.local.sessionid source.local.includepatterns source.local.followpaths
     source.local.excludepatterns source.local.sharedkeyhint source.local.differ
     source.git source.git.keepgitdir source.git.fullurl source.git.httpauth source.git.mountsshsock source.git.subdir
@@ -25,7 +25,7 @@ pub(super) const LLB: &str = "source.image source.image.resolvemode source.ocila
     file.copy.modestring file.symlink.create mergeop diffop constraints platform meta.ignorecache meta.description meta.exportcache
     exporter.image.annotations exporter.image.attestations exporter.sourcedateepoch exporter.multiple source.policy.session";
 
-pub(super) fn list(names: &str) -> Vec<ApiCap> {
+pub(crate) fn list(names: &str) -> Vec<ApiCap> {
     names
         .split_whitespace()
         .map(|id| ApiCap { id: id.to_owned(), enabled: true, ..ApiCap::default() })
@@ -33,7 +33,7 @@ pub(super) fn list(names: &str) -> Vec<ApiCap> {
 }
 
 /// The version of BuildKit whose protocol is spoken.
-pub(super) fn version() -> BuildkitVersion {
+pub(crate) fn version() -> BuildkitVersion {
     BuildkitVersion {
         package: "github.com/moby/buildkit".to_owned(),
         version: "v0.26.0".to_owned(),
@@ -42,7 +42,7 @@ pub(super) fn version() -> BuildkitVersion {
     }
 }
 
-pub(super) fn worker(engine: &Engine) -> WorkerRecord {
+pub(crate) fn worker(engine: &Engine) -> WorkerRecord {
     // With a snapshotter buildx offers several platforms, cache export and --push.
     let gateway = engine.host_network().subnet().gateway().to_string();
     let labels =

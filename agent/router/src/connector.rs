@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, LazyLock, Weak};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -15,8 +16,8 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::socket::Socket;
 use crate::BackendTls;
+use crate::socket::task::Socket;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 static HOST_ROOTS: LazyLock<Arc<RootCertStore>> =
@@ -50,7 +51,7 @@ impl Connectors {
 }
 
 pub(crate) struct Connector {
-    pub(super) id: u64,
+    pub(crate) id: u64,
     name: ServerName<'static>,
     any_version: TlsConnector,
     http1_only: TlsConnector,
@@ -82,7 +83,7 @@ impl Connector {
         Ok(Self { id: NEXT_ID.fetch_add(1, Relaxed), name, any_version: Arc::new(config).into(), http1_only })
     }
 
-    pub(super) async fn connect(&self, socket: Socket, needs_http1: bool) -> io::Result<TlsStream<Socket>> {
+    pub(crate) async fn connect(&self, socket: Socket, needs_http1: bool) -> io::Result<TlsStream<Socket>> {
         let connector = if needs_http1 { &self.http1_only } else { &self.any_version };
         connector.connect(self.name.clone(), socket).await
     }

@@ -3,24 +3,16 @@
 //! of its own: what a crash leaves of that is in no record, and swept like any orphan. It has the container's mounts: a
 //! volume is filled before the first start so.
 
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use agent_runtime::keeper::client::Client;
 use bytes::Bytes;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{CWD, Mode, OFlags, openat};
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::sync::mpsc;
 
-use super::job::Work;
-use super::session::Session;
-use super::{CopyStep, FilesError};
-use crate::EngineConfig;
-use crate::EngineError;
 use crate::blocking::blocking;
+use crate::container::context::Context;
 use crate::container::isolation::Resources;
 use crate::container::mount::{Kind, Mount};
 use crate::container::mounting::Mounter;
@@ -28,45 +20,12 @@ use crate::container::record::{Entry, Record, short};
 use crate::container::remove::end_cgroup;
 use crate::container::spec::{self, Place};
 use crate::container::{etc_layer, files};
-use crate::context::Context;
+use crate::files::job::Work;
+use crate::files::session::{Session, Target};
+use crate::files::{CopyStep, FilesError, changes};
 use crate::keeper::Keeper;
 use crate::snapshot::Snapshots;
-
-/// What a helper starts with.
-#[derive(Debug)]
-pub(crate) struct Target {
-    /// Marks the root directory.
-    pub(super) root: OwnedFd,
-    /// The process it was taken from.
-    pub(super) process: OwnedFd,
-    /// Whether that one has a user namespace of its own.
-    pub(super) own_users: bool,
-    /// Where in memory is mounted what is there for this look alone.
-    pub(super) fleeting: Vec<PathBuf>,
-}
-
-impl Target {
-    /// Takes it from the process `pid`, which must belong to the container `id`.
-    fn of(pid: i32, id: &str) -> Result<Target, FilesError> {
-        let gone = || FilesError::helper("the container has exited");
-        let failed = |what: &'static str| move |fault| FilesError::helper(format!("{what}: {fault}"));
-        let number = Pid::from_raw(pid).ok_or_else(gone)?;
-        let process = pidfd_open(number, PidfdFlags::empty()).map_err(|_| gone())?;
-        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let root = openat(CWD, format!("/proc/{pid}/root"), flags, Mode::empty()).map_err(|_| gone())?;
-        let is_inside = agent_runtime::cgroup::is_of_container(pid, id);
-        let users = std::fs::metadata(format!("/proc/{pid}/ns/user")).map_err(|_| gone())?;
-        let ours = std::fs::metadata("/proc/self/ns/user").map_err(failed("look at /proc/self/ns/user"))?;
-        // As long as the process lives nobody else has its number, so all of the above was about that very one.
-        let mut ended = [PollFd::new(&process, PollFlags::IN)];
-        let now = Timespec { tv_sec: 0, tv_nsec: 0 };
-        if poll(&mut ended, Some(&now)).is_ok_and(|count| count > 0) || !is_inside {
-            return Err(gone());
-        }
-        let own_users = (users.dev(), users.ino()) != (ours.dev(), ours.ino());
-        Ok(Target { root, process, own_users, fleeting: Vec::new() })
-    }
-}
+use crate::{EngineConfig, EngineError};
 
 /// What was made for a container that does not run.
 #[derive(Debug)]
@@ -165,8 +124,8 @@ impl Copier {
         files::make_dir(&state_dir)?;
         // The container's own, where it has run: they are part of what it shows.
         let own = self.config.container_dir(&entry.id);
-        if own.join(files::BOUND[0].0).exists() {
-            for (name, _) in files::BOUND {
+        if own.join(changes::BOUND[0].0).exists() {
+            for (name, _) in changes::BOUND {
                 let failed = |error| EngineError::file("link", state_dir.join(name), error);
                 std::fs::hard_link(own.join(name), state_dir.join(name)).or_else(is_there).map_err(failed)?;
             }

@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 
 use crate::error::{Code, Error, Result};
 
-pub(super) const MAX_BLOB_BYTES: u64 = 64 << 30;
+pub(crate) const MAX_BLOB_BYTES: u64 = 64 << 30;
 const BATCH_BYTES: usize = 1 << 20;
 /// Each piece may keep a whole read buffer alive.
 const MAX_BATCH_PIECES: usize = 128;
@@ -23,11 +23,11 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone)]
 pub(crate) struct Writer(Arc<Mutex<Option<BlobWriter>>>);
 
-pub(super) fn too_large() -> Error {
+pub(crate) fn too_large() -> Error {
     Code::TOO_LARGE.error(format!("a blob may have at most {} GiB", MAX_BLOB_BYTES >> 30))
 }
 
-pub(super) fn unknown() -> Error {
+pub(crate) fn unknown() -> Error {
     Code::BLOB_UPLOAD_UNKNOWN.error("the upload has ended or expired, or its node is gone; start it again")
 }
 

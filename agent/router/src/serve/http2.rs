@@ -12,12 +12,13 @@ use http::{Request, Response, header};
 use hyper::body::Body;
 use jiff::fmt::rfc2822::DateTimePrinter;
 
-use super::activity::{Verdict, Watch};
 use super::speak::supervise;
-use super::{Connection, Interim, Io};
+use crate::connection::activity::{Verdict, Watch};
+use crate::connection::pool::{BUFFER, WINDOW};
+use crate::connection::{Connection, Interim};
 use crate::inbound::{Inbound, send_http2};
-use crate::pool::{BUFFER, WINDOW};
 use crate::proxy;
+use crate::socket::Io;
 
 /// Requests at once on one connection.
 const MAX_STREAMS: u32 = 128;

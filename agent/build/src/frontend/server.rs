@@ -8,8 +8,7 @@ use buildkit::gateway::llb_bridge_server::{LlbBridge, LlbBridgeServer};
 use buildkit::{MAX_MESSAGE, Replies, gateway as wire};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::capabilities::{self, worker};
-use crate::builder::Builder;
+use crate::capabilities::{self, worker};
 use crate::error::{Error, Result};
 use crate::frontend::Bridge;
 use crate::graph::platform_from;
@@ -18,9 +17,16 @@ use crate::session::send::stat;
 
 type Reply<T> = Result<Response<T>, Status>;
 
+/// The running builds, by their IDs.
+#[tonic::async_trait]
+pub(crate) trait Builds: Send + Sync {
+    /// `None` if the build has ended without an error.
+    async fn bridge(&self, id: &str) -> Result<Option<Arc<Bridge>>, Status>;
+}
+
 pub(crate) enum Gateway {
     /// For clients, which name their build in each call.
-    ByHeader(Builder),
+    ByHeader(Box<dyn Builds>),
     /// For a frontend image, which reaches its own build and no other.
     Of(Weak<Bridge>),
 }
@@ -32,16 +38,14 @@ impl Gateway {
 
     async fn enter<T>(&self, request: Request<T>) -> Result<(Arc<Bridge>, T), Status> {
         let (headers, _, message) = request.into_parts();
-        let ended = || Status::aborted("the build has ended");
+
         let bridge = match self {
-            Self::Of(bridge) => bridge.upgrade().ok_or_else(ended),
-            Self::ByHeader(builder) => {
-                let job = builder.job(buildkit::text(&headers, "buildkit-controlapi-buildid")).await?;
-                // The client shows whichever of its calls fails first.
-                job.bridge.upgrade().ok_or_else(|| job.error.map_or_else(ended, Status::from))
+            Self::Of(bridge) => bridge.upgrade(),
+            Self::ByHeader(builds) => {
+                builds.bridge(buildkit::text(&headers, "buildkit-controlapi-buildid")).await?
             }
         };
-        Ok((bridge?, message))
+        Ok((bridge.ok_or_else(|| Status::aborted("the build has ended"))?, message))
     }
 }
 

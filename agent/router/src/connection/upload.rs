@@ -11,16 +11,16 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 
-use super::page::Page;
 use crate::clock;
 use crate::connection::{Connection, LINGER};
+use crate::error::Page;
 use crate::inbound::{Inbound, NextFrame};
 
 /// The largest body that can be sent again.
 const MAX_KEPT: usize = 64 << 10;
 
 /// A body that is not empty, as it comes from the client.
-pub(super) struct RequestBody {
+pub(crate) struct RequestBody {
     connection: Arc<Connection>,
     state: Mutex<State>,
 }
@@ -44,7 +44,7 @@ struct State {
 }
 
 impl RequestBody {
-    pub(super) fn new(body: Inbound, connection: &Arc<Connection>) -> Option<Arc<Self>> {
+    pub(crate) fn new(body: Inbound, connection: &Arc<Connection>) -> Option<Arc<Self>> {
         if body.is_end_stream() {
             return None;
         }
@@ -54,19 +54,19 @@ impl RequestBody {
     }
 
     /// Sets the limit on its size, before any of it is read.
-    pub(super) fn limit(&self, max_bytes: u64) -> Result<(), Page> {
+    pub(crate) fn limit(&self, max_bytes: u64) -> Result<(), Page> {
         let mut state = self.state.lock();
         state.allowance = max_bytes;
         if state.size_hint().lower() > max_bytes { Err(Page::TooLarge) } else { Ok(()) }
     }
 
     /// Reads nothing until [`Self::resume`].
-    pub(super) fn pause(&self) {
+    pub(crate) fn pause(&self) {
         self.state.lock().paused = Some(Waker::noop().clone());
     }
 
     /// Returns whether it was paused.
-    pub(super) fn resume(&self) -> bool {
+    pub(crate) fn resume(&self) -> bool {
         let mut state = self.state.lock();
         let Some(reader) = state.paused.take() else { return false };
         state.moved_at = clock::millis();
@@ -74,16 +74,16 @@ impl RequestBody {
         true
     }
 
-    pub(super) fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.state.lock().paused.is_some()
     }
 
-    pub(super) fn is_http2(&self) -> bool {
+    pub(crate) fn is_http2(&self) -> bool {
         self.connection.activity.is_http2()
     }
 
     /// The body from its start, or `None` if a part of it is gone.
-    pub(super) fn restart(self: &Arc<Self>, should_keep: bool) -> Option<Upload> {
+    pub(crate) fn restart(self: &Arc<Self>, should_keep: bool) -> Option<Upload> {
         let mut state = self.state.lock();
         let again = Bytes::copy_from_slice(state.kept.as_ref()?);
         state.should_keep = should_keep && state.size_hint().lower() <= MAX_KEPT as u64;
@@ -93,21 +93,21 @@ impl RequestBody {
     }
 
     /// Frees what was kept, once there is a response.
-    pub(super) fn stop_keeping(&self) {
+    pub(crate) fn stop_keeping(&self) {
         self.state.lock().kept = None;
     }
 
-    pub(super) fn moved_at(&self) -> u64 {
+    pub(crate) fn moved_at(&self) -> u64 {
         self.state.lock().moved_at
     }
 
     /// Whether the last read found that the client has sent no more.
-    pub(super) fn awaits_client(&self) -> bool {
+    pub(crate) fn awaits_client(&self) -> bool {
         self.state.lock().awaits_client
     }
 
     /// The page for a body that has failed.
-    pub(super) fn take_fault(&self) -> Option<Page> {
+    pub(crate) fn take_fault(&self) -> Option<Page> {
         self.state.lock().fault.take()
     }
 }

@@ -68,7 +68,7 @@ impl<A: OutputFlag> FromArgMatches for WithOutputFlag<A> {
 }
 
 /// The output format that the command's own `-o` selects, if it has one.
-pub(super) fn format(matches: &ArgMatches) -> Option<Format> {
+pub(crate) fn format(matches: &ArgMatches) -> Option<Format> {
     match matches.subcommand() {
         Some((_, below)) => format(below),
         None => values(matches).filter_map(|value| as_format(value)).last(),

@@ -21,12 +21,14 @@ use hyper_util::rt::TokioIo;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 
-use super::activity::{Verdict, Watch};
-use super::rewind::Rewind;
-use super::{Connection, Interim, Io, LINGER, http2};
+use super::http2;
+use crate::connection::activity::{Verdict, Watch};
+use crate::connection::pool::BUFFER;
+use crate::connection::rewind::Rewind;
+use crate::connection::{Connection, Interim, LINGER};
 use crate::inbound::Inbound;
-use crate::pool::BUFFER;
 use crate::proxy;
+use crate::socket::Io;
 
 /// How an HTTP/2 connection begins.
 const PREFACE: &[u8] = b"PRI ";

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-pub(super) struct Socket(pub(super) TcpStream);
+pub(crate) struct Socket(pub(crate) TcpStream);
 
 impl AsyncRead for Socket {
     fn poll_read(
