@@ -236,9 +236,6 @@ impl Config {
     }
 
     /// What is known of registries: the file, and on top of it `--insecure-registry`.
-    ///
-    /// # Errors
-    /// When there is a file and it cannot be used.
     pub fn registry_settings(&self) -> Result<RegistrySettings, SettingsError> {
         let usual = Path::new(REGISTRIES);
         let settings = match &self.registries {

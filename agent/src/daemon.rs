@@ -50,9 +50,6 @@ use crate::membership::ClusterFeatures;
 use crate::preflight;
 
 /// Runs the agent until it is told to end.
-///
-/// # Errors
-/// What kept it from running.
 pub async fn run(config: Config) -> Result<(), Failure> {
     let ended = until_told(config).await;
     if let Err(failure) = &ended {
@@ -119,9 +116,6 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
 }
 
 /// What the engine is opened with.
-///
-/// # Errors
-/// When the registries are not to be read, or this program's file is not to be found.
 pub(crate) fn engine_config(config: &Config) -> Result<EngineConfig, Failure> {
     let keeper_program = std::env::current_exe()
         .map_err(|error| Failure::System("cannot find the agent's executable", error))?;

@@ -52,9 +52,6 @@ fn real(path: &Path) -> PathBuf {
 }
 
 /// Sees to it that they can be made.
-///
-/// # Errors
-/// When one cannot that must be.
 pub fn make_way(config: &Config) -> Result<(), ServerError> {
     wanted(config).iter().filter(|socket| !socket.optional).try_for_each(|socket| match &socket.place {
         Place::File(path) => server::make_way(path),
@@ -78,9 +75,6 @@ pub struct DockerSockets {
 
 impl DockerSockets {
     /// Opens them, for members of the group too, where the host has it.
-    ///
-    /// # Errors
-    /// When one cannot be opened that must be.
     pub fn open(config: &Config, node: Swarm) -> Result<Self, ServerError> {
         let group = group(&config.docker_group).filter(|_| !agent_engine::is_rootless());
         let mut open = Vec::new();

@@ -25,9 +25,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Ends the agent that has the directories of `config`, with all containers. Where only containers are left of it, they are
 /// taken over for that; where nothing runs, there is nothing to do.
-///
-/// # Errors
-/// When the agent does not answer, or something could not be ended.
 pub async fn run(config: &Config) -> Result<(), Failure> {
     let begun = Instant::now();
     let mut is_told = false;

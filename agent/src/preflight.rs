@@ -85,9 +85,6 @@ pub struct Held {
 
 /// Looks at the host, then takes what only one agent can have. The listener is
 /// taken only if `listen`, because an agent in no cluster serves nobody there.
-///
-/// # Errors
-/// The first obstacle.
 pub fn check(config: &Config, listen: Option<SocketAddr>) -> Result<Held, Obstacle> {
     check_overlay()?;
     if !agent_engine::is_rootless() {

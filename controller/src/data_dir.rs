@@ -34,9 +34,6 @@ pub struct DataDir {
 
 impl DataDir {
     /// Makes the directory (mode 0700) if it is missing, and locks it.
-    ///
-    /// # Errors
-    /// When it cannot be written to, or another process holds it.
     pub fn hold(path: &Path) -> Result<Self, DataDirError> {
         let unusable = |source| DataDirError::Unusable { path: path.to_owned(), source };
         if !path.is_dir() {

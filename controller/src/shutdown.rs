@@ -32,9 +32,6 @@ impl fmt::Display for Reason {
 }
 
 /// Takes over the signals at once and returns the future that resolves with the first reason to stop.
-///
-/// # Errors
-/// When the signal handlers cannot be installed.
 pub fn listen(exit_with_stdin: bool) -> io::Result<impl Future<Output = Reason> + Send> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

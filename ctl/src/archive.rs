@@ -59,11 +59,6 @@ pub fn path_of(bytes: &[u8]) -> PathBuf {
     (String::from_utf8_lossy(bytes).replace('/', "\\") + root).into()
 }
 
-/// A name for a message: without control characters that a terminal would obey.
-pub fn printable(path: &[u8]) -> String {
-    String::from_utf8_lossy(path).chars().flat_map(char::escape_debug).collect()
-}
-
 /// Where a blocking writer's bytes go to an asynchronous reader.
 #[derive(Debug)]
 pub struct PieceWriter(pub mpsc::Sender<Vec<u8>>);

@@ -34,9 +34,6 @@ pub struct Cli {
 }
 
 /// Parses a command line.
-///
-/// # Errors
-/// What is wrong with it, or the help text that was asked for.
 pub fn parse(line: &[OsString]) -> Result<ArgMatches, clap::Error> {
     if let Some(matches) = parse_run(line) {
         return Ok(matches);

@@ -50,9 +50,6 @@ fn of_image(image: &str) -> String {
 }
 
 /// A registry as people write it to log in: its host, perhaps as a URL.
-///
-/// # Errors
-/// When it cannot be one.
 pub fn registry(text: &str) -> Result<String, CommandError> {
     let host = registry_host(text);
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b':' | b'[' | b']');
@@ -66,9 +63,6 @@ pub fn registry(text: &str) -> Result<String, CommandError> {
 
 impl DockerConfig {
     /// Reads the file. A missing file counts as empty.
-    ///
-    /// # Errors
-    /// When it cannot be read or is not Docker's.
     pub fn load() -> Result<Self, CommandError> {
         let path = default_path().ok_or_else(|| {
             CommandError::new(Kind::Environment, "cannot locate the credentials file")
@@ -79,9 +73,6 @@ impl DockerConfig {
     }
 
     /// Stores credentials with the registry's helper, or in the file.
-    ///
-    /// # Errors
-    /// When the helper fails or the file cannot be written.
     pub async fn store(self, auth: &RegistryAuth) -> Result<Place, CommandError> {
         let RegistryAuth { registry, username, password, identity_token } = auth.clone();
         let login = Login { username, password, identity_token };
@@ -89,9 +80,6 @@ impl DockerConfig {
     }
 
     /// Erases the credentials for a registry, and returns whether there were any.
-    ///
-    /// # Errors
-    /// When the helper fails or the file cannot be written.
     pub async fn erase(self, registry: &str) -> Result<bool, CommandError> {
         self.0.erase(registry).await.map_err(|error| failed(&error))
     }

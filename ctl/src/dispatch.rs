@@ -14,9 +14,6 @@ use crate::cmd::{
 use crate::error::CommandError;
 
 /// Performs the command.
-///
-/// # Errors
-/// Whatever it says to the user.
 pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
     let mut global = cli.global;
     match cli.command {

@@ -113,9 +113,6 @@ pub fn is_coloured(stream: &impl IsTerminal) -> bool {
 pub const READER_GONE: u8 = 141;
 
 /// Writes bytes of data as they are.
-///
-/// # Errors
-/// When nobody reads them any more, so that what makes them need not go on.
 pub fn bytes(data: &[u8], stderr: bool) -> std::io::Result<()> {
     let write = |out: &mut dyn Write| out.write_all(data).and_then(|()| out.flush());
     record_failure(if stderr { write(&mut std::io::stderr()) } else { write(&mut std::io::stdout()) })

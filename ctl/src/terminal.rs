@@ -17,9 +17,6 @@ pub fn stdin_is_terminal() -> bool {
 
 /// Makes sure that there is a terminal if a program's terminal is to get what is typed here. One that only shows what it
 /// writes needs none: many a program writes otherwise to a terminal, and is to do so where nobody sits before one.
-///
-/// # Errors
-/// When there is none.
 pub fn needed_for(typing: bool) -> Result<(), CommandError> {
     if !typing || stdin_is_terminal() {
         return Ok(());
@@ -30,9 +27,6 @@ pub fn needed_for(typing: bool) -> Result<(), CommandError> {
 }
 
 /// Asks the user, who must answer y or yes.
-///
-/// # Errors
-/// When there is nobody to ask.
 pub fn confirm(question: &str) -> Result<bool, CommandError> {
     if !stdin_is_terminal() {
         return Err(CommandError::new(Kind::Usage, "cannot prompt: standard input is not a terminal")
@@ -47,9 +41,6 @@ pub fn confirm(question: &str) -> Result<bool, CommandError> {
 }
 
 /// Asks the user for a line.
-///
-/// # Errors
-/// When there is nobody to ask.
 pub fn ask(question: &str) -> Result<String, CommandError> {
     prompt(question)?;
     let mut answer = String::new();
@@ -58,9 +49,6 @@ pub fn ask(question: &str) -> Result<String, CommandError> {
 }
 
 /// Asks the user for a line that nobody else is to see.
-///
-/// # Errors
-/// When there is nobody to ask, or the user gives up (Ctrl-C, Ctrl-D).
 pub fn ask_secretly(question: &str) -> Result<String, CommandError> {
     prompt(question)?;
     // In raw mode Ctrl-C is a character, so that the terminal is never left without an echo.

@@ -103,7 +103,7 @@ pub(crate) enum Coming {
 /// Who waits for a read.
 #[derive(Debug)]
 pub(crate) enum Reader {
-    Person { person: usize, ask: u64 },
+    Operator { person: usize, ask: u64 },
     Node(Renewal),
 }
 

@@ -13,7 +13,7 @@ pub(crate) enum Place {
     /// A host with an agent.
     Host(usize),
     /// Somebody's laptop.
-    Person(usize),
+    Operator(usize),
 }
 
 /// All of it.

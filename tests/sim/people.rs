@@ -46,7 +46,7 @@ pub(crate) enum Call {
 
 /// Somebody.
 #[derive(Debug, Default)]
-pub(crate) struct Person {
+pub(crate) struct Operator {
     /// The controller that answered last.
     member: usize,
     asks: u64,
@@ -94,7 +94,7 @@ impl World {
         let ask = somebody.asks;
         let member = somebody.member;
         somebody.waits = Some((ask, call.clone(), floor));
-        if self.network.connects(Place::Person(person), Place::Member(member)) {
+        if self.network.connects(Place::Operator(person), Place::Member(member)) {
             let at = self.now + self.network.delay(&mut self.rng);
             self.queue.put(at, Event::Call { person, ask, member, call });
         }

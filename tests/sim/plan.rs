@@ -267,7 +267,7 @@ impl Plan {
     fn around(&self, place: Place) -> Vec<(Place, Place)> {
         let members = (0..self.members + self.spares).map(Place::Member);
         let others =
-            members.chain((0..self.hosts).map(Place::Host)).chain((0..self.people).map(Place::Person));
+            members.chain((0..self.hosts).map(Place::Host)).chain((0..self.people).map(Place::Operator));
         others.filter(|other| *other != place).flat_map(|other| [(place, other), (other, place)]).collect()
     }
 }

@@ -14,7 +14,7 @@ use crate::member::group::LOOK;
 use crate::member::turn::TICK;
 use crate::member::{Coming, Member, Purpose};
 use crate::network::Network;
-use crate::people::Person;
+use crate::people::Operator;
 use crate::plan::Plan;
 use crate::queue::{MS, Queue, SECOND, Time};
 use crate::wire::Line;
@@ -59,7 +59,7 @@ pub(crate) struct World {
     /// The last one is the spare machine that others are copied to.
     pub(crate) hosts: Vec<Host>,
     pub(crate) copies: BTreeMap<usize, DiskImage>,
-    pub(crate) people: Vec<Person>,
+    pub(crate) people: Vec<Operator>,
     /// What the calendar is ahead of the simulated time, since nothing happened meanwhile.
     pub(crate) days: u64,
     pub(crate) judge: Judge,
@@ -78,7 +78,7 @@ impl World {
         let hosts = (0..=plan.hosts).map(|_| Host::new(ids.node())).collect();
         let spares = std::iter::repeat_n(0, plan.spares);
         let members = (1..).take(plan.members).chain(spares).map(Member::new).collect();
-        let people = (0..plan.people).map(|_| Person::default()).collect();
+        let people = (0..plan.people).map(|_| Operator::default()).collect();
         Self {
             plan,
             now: 0,

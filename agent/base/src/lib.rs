@@ -8,13 +8,8 @@ pub mod opaque;
 pub mod problems;
 
 use std::io::Read;
-use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Milliseconds since 1970.
-pub fn now_ms() -> u64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
-}
+pub use wall_clock::now_ms;
 
 /// 64 hexadecimal digits of the kernel's randomness.
 pub fn new_id() -> std::io::Result<String> {

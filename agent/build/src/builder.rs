@@ -63,9 +63,6 @@ impl Builder {
     }
 
     /// Removes steps from the build cache, and returns them. Without a filter, cached contexts are removed too.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
     pub async fn prune(&self, filter: CacheFilter) -> Result<Vec<(String, CachedStep)>, EngineError> {
         if filter == CacheFilter::default() {
             self.0.worker.contexts.clear();
@@ -86,9 +83,6 @@ impl Builder {
     }
 
     /// The progress of a build that is about to begin, under way or in the history.
-    ///
-    /// # Errors
-    /// When there is none with this id.
     pub async fn progress(&self, id: &str) -> Result<Replies<StatusResponse>, Status> {
         let is_recent = self.0.jobs.borrow().contains_key(id);
         match (!is_recent).then(|| self.0.history.log(id)).flatten() {

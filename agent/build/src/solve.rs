@@ -69,10 +69,6 @@ pub(crate) struct Solved {
     pub(crate) is_cached: bool,
 }
 
-pub(crate) fn now_ms() -> u64 {
-    jiff::Timestamp::now().as_millisecond().unsigned_abs()
-}
-
 impl Drop for Build {
     fn drop(&mut self) {
         self.worker.trim_soon();

@@ -52,9 +52,6 @@ enum Stream {
 
 impl Target {
     /// Reads the options.
-    ///
-    /// # Errors
-    /// The first one that is missing or invalid.
     pub fn new(options: &BTreeMap<String, String>) -> Result<Self, Wrong> {
         let options = Options(options);
         let region = options.text("awslogs-region");

@@ -23,9 +23,6 @@ pub struct Target {
 
 impl Target {
     /// Reads the options.
-    ///
-    /// # Errors
-    /// The first one that is invalid.
     pub fn new(options: &BTreeMap<String, String>) -> Result<Self, Wrong> {
         let options = Options(options);
         let meta = |field| Some((field, options.text(&format!("gcp-meta-{field}"))?));

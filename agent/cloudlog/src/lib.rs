@@ -135,9 +135,6 @@ impl Target {
     }
 
     /// Checks what the options mean for this container.
-    ///
-    /// # Errors
-    /// When the service would refuse all its lines.
     pub fn check(&self, source: &Source) -> Result<(), Wrong> {
         match self {
             Self::Aws(target) => target.check(source),
@@ -159,9 +156,6 @@ enum Service {
 
 impl Sink {
     /// Prepares the client.
-    ///
-    /// # Errors
-    /// When a region, a project or a certificate cannot be found.
     pub async fn open(target: &Target) -> Result<Self, Error> {
         Ok(Self(match target.clone() {
             Target::Aws(target) => Service::Aws(aws::Sink::open(target).await?),
@@ -212,9 +206,6 @@ impl Options<'_> {
     }
 
     /// The value of an option that is true or false.
-    ///
-    /// # Errors
-    /// When it is neither.
     pub fn flag(&self, name: &'static str, default: bool) -> Result<bool, Wrong> {
         match self.text(name).map(|text| text.to_lowercase()).as_deref() {
             None => Ok(default),

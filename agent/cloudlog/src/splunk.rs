@@ -45,9 +45,6 @@ enum Format {
 
 impl Target {
     /// Reads the options.
-    ///
-    /// # Errors
-    /// The first one that is missing or invalid.
     pub fn new(options: &BTreeMap<String, String>) -> Result<Self, Wrong> {
         let options = Options(options);
         let mut url = options.url("splunk-url")?.ok_or_else(|| required("splunk-url"))?;

@@ -12,7 +12,6 @@ mod source;
 mod target;
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::PathBuf;
 
 use agent_engine::container::restart::RestartPolicy;
@@ -86,11 +85,9 @@ impl ClusterVolumes {
             std::fs::create_dir_all(&dir)?;
             if let Some(journal) = journal {
                 let partial = path.with_extension("partial");
-                let mut file = std::fs::File::create(&partial)?;
-                file.write_all(&serde_json::to_vec(&journal)?)?;
-                file.sync_all()?;
-                std::fs::rename(partial, &path)?;
-            } else if path.exists() {
+                return disk::replace_file_via(&path, &partial, &[&serde_json::to_vec(&journal)?]).map(drop);
+            }
+            if path.exists() {
                 std::fs::remove_file(&path)?;
             }
             std::fs::File::open(&dir)?.sync_all()

@@ -448,9 +448,6 @@ impl ClusterVolumes {
     }
 
     /// Makes a volume this node's own again if no cluster has assigned it, so that it can be removed.
-    ///
-    /// # Errors
-    /// When that cannot be recorded.
     pub async fn release(&self, name: &str, is_in_cluster: bool) -> Result<(), VolumeError> {
         let is_orphan =
             self.0.assigned.borrow().as_ref().map_or(!is_in_cluster, |all| !all.contains_key(name));

@@ -29,9 +29,6 @@ impl Fetcher {
     }
 
     /// When this answers, the image is on this host.
-    ///
-    /// # Errors
-    /// What the registry or the image has wrong.
     pub async fn ensure(&self, image: &Reference, options: PullOptions) -> Result<(), PullError> {
         if self.engine.images().get(image).await?.is_some() {
             return Ok(());

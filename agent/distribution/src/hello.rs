@@ -20,9 +20,6 @@ static BINARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/hello"));
 pub struct HelloError(String);
 
 /// Makes sure that this agent's `roadstead/hello` is among the engine's images.
-///
-/// # Errors
-/// When it cannot be stored.
 pub async fn import(engine: &Engine) -> Result<(), HelloError> {
     let failed = |error: &dyn std::error::Error| HelloError(describe(error));
     let name: Reference = NAME.parse().map_err(|error| failed(&error))?;

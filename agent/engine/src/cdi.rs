@@ -141,9 +141,6 @@ impl Registry {
     }
 
     /// What a container gets that is given these devices, in their order.
-    ///
-    /// # Errors
-    /// When a name is none, nobody has the device, or what comes with it is not done here.
     pub fn edits(&self, names: &[String]) -> Result<Edits, CdiError> {
         let mut files: Vec<&Path> = Vec::new();
         let mut edits = Edits::default();

@@ -170,9 +170,6 @@ impl Engine {
 
     /// Ends a running container: its stop signal, then after `grace` (or its
     /// own, or 10 s) SIGKILL. Of one that has exited, answers how.
-    ///
-    /// # Errors
-    /// When it was never started.
     pub async fn stop(&self, container: &str, grace: Option<Duration>) -> Result<Exit, EngineError> {
         let engine = self.clone();
         let entry = self.context.registry.resolve(container)?;
@@ -184,9 +181,6 @@ impl Engine {
 
     /// Ends a container that its health check finds unhealthy, as
     /// [`Engine::stop`] would, but as a failure: its restart policy brings it back.
-    ///
-    /// # Errors
-    /// When it does not run, or the keeper cannot be reached.
     pub async fn end_unhealthy(&self, container: &str) -> Result<(), EngineError> {
         let engine = self.clone();
         let entry = self.context.registry.resolve(container)?;
@@ -194,9 +188,6 @@ impl Engine {
     }
 
     /// Sends a signal, by number, to the container's first process. SIGKILL is answered when the container has ended.
-    ///
-    /// # Errors
-    /// When it does not run, or there is no such signal.
     pub async fn kill(&self, container: &str, signal: i32) -> Result<(), EngineError> {
         let engine = self.clone();
         let entry = self.context.registry.resolve(container)?;
@@ -204,9 +195,6 @@ impl Engine {
     }
 
     /// Waits until it has exited; at once if it already has.
-    ///
-    /// # Errors
-    /// When there is no such container, or it is removed without having run.
     pub async fn wait(&self, container: &str) -> Result<Exit, EngineError> {
         self.context.registry.resolve(container)?.wait().await
     }
@@ -223,9 +211,6 @@ impl Engine {
     }
 
     /// One container, by id, name, task or unique prefix of the id.
-    ///
-    /// # Errors
-    /// When none or several match.
     pub fn inspect(&self, container: &str) -> Result<Container, EngineError> {
         let entry = self.context.registry.resolve(container)?;
         Ok(self.duties.networking.describe(&entry))
@@ -259,25 +244,16 @@ impl Engine {
 
     /// A container's output from now on, and its input. On a created one they
     /// begin with its start, so that nothing is missed.
-    ///
-    /// # Errors
-    /// When it has exited.
     pub async fn attach(&self, container: &str) -> Result<Attachment, EngineError> {
         self.duties.streams.attach(&self.context.registry.resolve(container)?, false).await
     }
 
     /// Sets the size of a container's terminal; before the start, its first size.
-    ///
-    /// # Errors
-    /// When it has none or has exited.
     pub async fn resize(&self, container: &str, size: WindowSize) -> Result<(), EngineError> {
         self.duties.streams.resize(&self.context.registry.resolve(container)?, size).await
     }
 
     /// What a running container uses at this moment.
-    ///
-    /// # Errors
-    /// When it does not run, or the kernel does not say.
     pub async fn usage(&self, container: &str) -> Result<Usage, EngineError> {
         usage::usage(&self.context.config, &self.context.registry.resolve(container)?).await
     }
@@ -312,9 +288,6 @@ impl Engine {
     }
 
     /// What its log options say of a container: labels, variables and tag, by key.
-    ///
-    /// # Errors
-    /// When there is no such container.
     pub fn log_attributes(&self, container: &str) -> Result<BTreeMap<String, String>, EngineError> {
         let entry = self.context.registry.resolve(container)?;
         let record = entry.live().record.clone();
@@ -365,9 +338,6 @@ impl Engine {
 
     /// Leaves. Containers and keeper go on; with `stop_containers` every
     /// container is stopped first, and keeper and network end too.
-    ///
-    /// # Errors
-    /// What could not be ended.
     pub async fn shutdown(&self, stop_containers: bool) -> Result<(), EngineError> {
         self.context.registry.close();
         self.context.network.close_pool().await;

@@ -15,6 +15,7 @@
 //!
 //! Archives are read by the strict parser of `image/unpack` and written by the `pax` crate.
 
+use safe_text::printable_path;
 use serde::{Deserialize, Serialize};
 
 pub(crate) mod changes;
@@ -89,11 +90,6 @@ impl Copied {
     }
 }
 
-/// A path for a message: bounded, and without control characters that a terminal would obey.
-pub(crate) fn printable(path: &[u8]) -> String {
-    String::from_utf8_lossy(path).chars().take(200).flat_map(char::escape_debug).collect()
-}
-
 /// Why files of a container could not be copied. Paths are those in the container, made printable.
 #[derive(Debug, Clone, thiserror::Error, Serialize, Deserialize)]
 pub enum FilesError {
@@ -140,17 +136,17 @@ pub enum FilesError {
 impl FilesError {
     fn system(action: &str, path: &[u8], fault: rustix::io::Errno) -> Self {
         match fault {
-            rustix::io::Errno::NOENT => FilesError::Missing { path: printable(path) },
+            rustix::io::Errno::NOENT => FilesError::Missing { path: printable_path(path) },
             fault => FilesError::System {
                 action: action.to_owned(),
-                path: printable(path),
+                path: printable_path(path),
                 reason: std::io::Error::from(fault).to_string(),
             },
         }
     }
 
     fn refused(path: &[u8], reason: impl Into<String>) -> Self {
-        FilesError::Refused { path: printable(path), reason: reason.into() }
+        FilesError::Refused { path: printable_path(path), reason: reason.into() }
     }
 
     pub(crate) fn helper(reason: impl std::fmt::Display) -> Self {

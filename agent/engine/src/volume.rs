@@ -206,9 +206,6 @@ struct Inner {
 
 impl Volumes {
     /// Opens the volumes below `root` and finishes or takes back what a crash left half done.
-    ///
-    /// # Errors
-    /// When the directory or the records cannot be used.
     pub async fn open(
         root: PathBuf,
         records: &Records,

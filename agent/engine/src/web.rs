@@ -29,9 +29,6 @@ pub struct Download {
 }
 
 /// Asks for a file, by http or https.
-///
-/// # Errors
-/// When there is none, or nobody answers.
 pub async fn download(address: &str) -> Result<Download, EngineError> {
     download_with(address, None).await
 }

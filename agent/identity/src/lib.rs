@@ -95,9 +95,6 @@ pub struct Validity {
 
 impl Identity {
     /// Checks that chain and key belong together.
-    ///
-    /// # Errors
-    /// When they do not, or either cannot be read.
     pub fn new(
         node_id: String,
         cluster_id: String,
@@ -154,9 +151,6 @@ impl Identity {
     }
 
     /// Whether the certificate of another identity follows from the roots that this one trusts.
-    ///
-    /// # Errors
-    /// When it does not.
     pub fn vouches_for(&self, other: &Self) -> Result<(), IdentityError> {
         let verifier = WebPkiServerVerifier::builder_with_provider(self.roots()?, crate::tls::provider());
         let name = ServerName::try_from("node.roadstead").map_err(|_| IdentityError::OtherRoot)?;
@@ -192,9 +186,6 @@ impl Identity {
     }
 
     /// For connections to controllers.
-    ///
-    /// # Errors
-    /// When rustls refuses key or chain.
     pub fn client_config(&self) -> Result<Arc<ClientConfig>, IdentityError> {
         let mut config = ClientConfig::builder_with_provider(crate::tls::provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -205,9 +196,6 @@ impl Identity {
     }
 
     /// For the Node API: every client must show a certificate of this cluster.
-    ///
-    /// # Errors
-    /// When rustls refuses key or chain.
     pub fn server_config(&self) -> Result<Arc<ServerConfig>, IdentityError> {
         let provider = crate::tls::provider();
         let clients =
@@ -229,9 +217,6 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>,
 
 /// A fresh key and the request for a certificate of it, both in DER form. The
 /// request's subject is empty: the controller says who we are, not we.
-///
-/// # Errors
-/// When the random generator or the encoding fails.
 pub fn key_and_request() -> Result<(Vec<u8>, Vec<u8>), IdentityError> {
     let key = rcgen::KeyPair::generate()?;
     let mut parameters = rcgen::CertificateParams::new(Vec::<String>::new())?;

@@ -49,9 +49,6 @@ pub enum ServerError {
 }
 
 /// Makes the socket, in place of one that a killed agent left and nobody answers on.
-///
-/// # Errors
-/// When it cannot be made there.
 pub fn bind_unix(path: &Path) -> Result<UnixListener, ServerError> {
     let failed = |source| ServerError::Socket { path: path.to_owned(), source };
     make_way(path)?;
@@ -64,9 +61,6 @@ pub fn bind_unix(path: &Path) -> Result<UnixListener, ServerError> {
 
 /// Sees to it that a socket can be made there. The path may be anybody's, Docker's own
 /// socket for instance, so only a dead socket is removed.
-///
-/// # Errors
-/// When it cannot be made there.
 pub fn make_way(path: &Path) -> Result<(), ServerError> {
     let failed = |source| ServerError::Socket { path: path.to_owned(), source };
     if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
@@ -91,9 +85,6 @@ fn remove_dead(path: &Path) -> io::Result<()> {
 }
 
 /// Serves whoever may open the socket, until `stop`.
-///
-/// # Errors
-/// When serving fails.
 pub async fn serve_unix(
     listener: UnixListener,
     services: Routes,
@@ -107,9 +98,6 @@ pub async fn serve_unix(
 }
 
 /// Serves controllers, administrators and other nodes of the cluster, each what is theirs, until `stop`.
-///
-/// # Errors
-/// When serving fails.
 pub async fn serve_tls(
     listener: TcpListener,
     services: Routes,

@@ -3,9 +3,9 @@
 //! renamed, the PEM file last: while it is missing the node has not joined.
 //! Both are readable by root only.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -77,9 +77,6 @@ impl Store {
     }
 
     /// What was kept; `None` before the node has joined.
-    ///
-    /// # Errors
-    /// When a file cannot be read or makes no sense.
     pub fn load(&self) -> Result<Option<Identity>, StoreError> {
         let Some(pem) = read(&self.pem())? else { return Ok(None) };
         let path = self.cluster();
@@ -89,9 +86,6 @@ impl Store {
     }
 
     /// Keeps `identity`; when this answers a power cut cannot take it away.
-    ///
-    /// # Errors
-    /// When a file cannot be written.
     pub fn save(&self, identity: &Identity) -> Result<(), StoreError> {
         let failed = |source| StoreError::File { action: "make", path: self.directory.clone(), source };
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory).map_err(failed)?;
@@ -108,9 +102,6 @@ impl Store {
     }
 
     /// Forgets the cluster, the certificate first.
-    ///
-    /// # Errors
-    /// When a file cannot be removed.
     pub fn remove(&self) -> Result<(), StoreError> {
         let is_failure = |error: &io::Error| error.kind() != io::ErrorKind::NotFound;
         let removed = [fs::remove_file(self.pem()), fs::remove_dir_all(&self.directory)];
@@ -160,18 +151,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
 /// Replaces a file, whole or not at all, durably and readable by root only.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     let failed = |source| StoreError::File { action: "write", path: path.to_owned(), source };
-    let temporary = path.with_extension("new");
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&temporary)
-        .map_err(failed)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(failed)?;
-    fs::rename(&temporary, path).map_err(failed)?;
-    let parent = path.parent().unwrap_or(Path::new("."));
-    File::open(parent).and_then(|directory| directory.sync_all()).map_err(failed)
+    disk::replace_file(path, bytes).map_err(failed)
 }
 
 fn encode(identity: &Identity) -> String {

@@ -66,9 +66,6 @@ pub enum DialError {
 }
 
 /// Connects and shakes hands.
-///
-/// # Errors
-/// When nobody answers, or the server's certificate does not verify.
 pub async fn dial(address: &str, config: Arc<ClientConfig>) -> Result<TlsStream<TcpStream>, DialError> {
     connect(address, CONTROLLER_NAME, config).await.map_err(|source| {
         let address = address.to_owned();
@@ -82,9 +79,6 @@ pub async fn dial(address: &str, config: Arc<ClientConfig>) -> Result<TlsStream<
 
 /// Connects to the first of several controllers that answers. Each has a head start before the next one, so that one
 /// that is silent costs little.
-///
-/// # Errors
-/// What the first one failed with, when all do.
 pub async fn dial_any<'a>(
     addresses: impl Iterator<Item = &'a String>,
     config: Arc<ClientConfig>,
@@ -157,9 +151,6 @@ fn is_of_another_time(error: &io::Error) -> bool {
 }
 
 /// gRPC over `stream`; when the stream is gone every call fails.
-///
-/// # Errors
-/// When the HTTP/2 handshake fails.
 pub async fn channel(stream: TlsStream<TcpStream>) -> Result<Channel, tonic::transport::Error> {
     // Plain "http": the stream is encrypted already, tonic need not know.
     over(stream, Endpoint::from_static("http://controller.roadstead"), PULSE).await

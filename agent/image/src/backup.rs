@@ -78,9 +78,6 @@ fn read(input: impl Read, content: &dyn ContentStore, hold: impl FnOnce(&Index))
 
 impl Images {
     /// Writes the archive of some distributed images, and of some copies of the cluster's registry.
-    ///
-    /// # Errors
-    /// When this node lacks one of them.
     pub async fn back_up(
         &self,
         distributed: Vec<String>,
@@ -104,9 +101,6 @@ impl Images {
     }
 
     /// Stores all that such an archive has.
-    ///
-    /// # Errors
-    /// When it is damaged, or the disk is full.
     pub async fn restore(&self, input: impl Read + Send + 'static) -> Result<(), PullError> {
         let lease = Arc::new(self.inner.leases.begin());
         let holder = Arc::clone(&lease);

@@ -27,9 +27,6 @@ pub struct BlobWriter {
 
 impl BlobWriter {
     /// Begins a blob.
-    ///
-    /// # Errors
-    /// When the store cannot be written, or its disk is nearly full.
     pub fn new(content: Arc<dyn ContentStore>) -> Result<Self, ContentError> {
         let ingest = content.begin(Expected::default())?;
         let no_file =

@@ -113,9 +113,6 @@ impl Staging {
 
 impl Images {
     /// Every step that is kept, the last used first.
-    ///
-    /// # Errors
-    /// When the records cannot be read.
     pub async fn cached_steps(&self) -> Result<Vec<(String, CachedStep)>, PullError> {
         let mut steps = self.inner.builds.table.scan::<CachedStep>().await?;
         steps.sort_by_key(|(_, step)| Reverse(step.used_ms));
@@ -123,9 +120,6 @@ impl Images {
     }
 
     /// Forgets steps; answers which. Their layers are garbage then, unless an image has them.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
     pub async fn forget_steps(&self, filter: CacheFilter) -> Result<Vec<(String, CachedStep)>, PullError> {
         let mut kept = 0_u64;
         let mut gone = Vec::new();

@@ -68,9 +68,6 @@ impl Images {
     }
 
     /// A manifest of a public image, by tag or digest.
-    ///
-    /// # Errors
-    /// What its registry says or does.
     pub async fn cached_manifest(&self, name: &Reference) -> Result<CachedManifest, PullError> {
         let named = self.cache_entry(name).await?;
         let digest = self.current_digest(name, named.as_ref()).await?;
@@ -151,17 +148,11 @@ impl Images {
     }
 
     /// Upstream's list of the manifests that are about a public image; it is not cached.
-    ///
-    /// # Errors
-    /// What its registry says or does.
     pub async fn public_referrers(&self, name: &Reference, subject: &Digest) -> Result<Vec<u8>, PullError> {
         Box::pin(self.inner.registry.referrers(access(name), subject)).await
     }
 
     /// Makes garbage of all that only the cache keeps.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
     pub async fn empty_cache(&self) -> Result<(), PullError> {
         used_since(&self.inner, u64::MAX).await.map(drop)
     }

@@ -92,9 +92,6 @@ pub struct ImageFilter {
 
 impl Images {
     /// The images that `filter` admits, newest first; with `variants` also what each consists of.
-    ///
-    /// # Errors
-    /// When the store cannot be read, or an image that the filter names is not here.
     pub async fn summaries(
         &self,
         filter: &ImageFilter,
@@ -237,7 +234,7 @@ fn summary(inner: &Inner, variant: Variant, sizes: &mut BTreeMap<DiffId, u64>) -
 }
 
 /// Everything that an image leads to: documents, blobs, and layers by the digests they have unpacked.
-pub(super) fn reach(content: &dyn ContentStore, id: &Digest) -> Result<BTreeSet<Digest>, PullError> {
+pub(crate) fn reach(content: &dyn ContentStore, id: &Digest) -> Result<BTreeSet<Digest>, PullError> {
     let mut all = BTreeSet::new();
     graph::reach(content, id, &mut all)?;
     for variant in variant::all(content, id)? {

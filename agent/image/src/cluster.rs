@@ -80,9 +80,6 @@ impl Images {
     }
 
     /// Opens the compressed layer of an image that only carries files.
-    ///
-    /// # Errors
-    /// When the image is not here, or has not exactly one layer.
     pub async fn open_only_layer(&self, image: &str) -> Result<(Digest, std::fs::File), PullError> {
         let unusable = || PullError::Unusable {
             image: image.to_owned(),

@@ -118,7 +118,7 @@ fn build(
 }
 
 /// Configuration and layers of the image below, which must be whole.
-pub(super) fn below(
+pub(crate) fn below(
     inner: &Inner,
     new: &NewImage,
     lease: &Lease,
@@ -166,7 +166,7 @@ pub(super) fn digest_of(value: Option<&Value>) -> Option<Digest> {
 }
 
 /// An OCI manifest names its layers in OCI's words.
-pub(super) fn rename_type(layer: &mut Value) {
+pub(crate) fn rename_type(layer: &mut Value) {
     let renamed = match layer.get("mediaType").and_then(Value::as_str) {
         Some("application/vnd.docker.image.rootfs.diff.tar.gzip") => GZIP_LAYER,
         Some("application/vnd.docker.image.rootfs.diff.tar") => OWN_LAYER,

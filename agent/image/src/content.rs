@@ -66,9 +66,6 @@ pub struct Expected {
 /// A store of blobs; see the module for the contract.
 pub trait ContentStore: Debug + Send + Sync {
     /// Opens an ingest.
-    ///
-    /// # Errors
-    /// When the store cannot be written.
     fn begin(&self, expected: Expected) -> Result<Box<dyn Ingest>, ContentError>;
 
     /// Opens an ingest that goes on where an interrupted one of the same blob ended; at the beginning when there was
@@ -79,21 +76,12 @@ pub trait ContentStore: Debug + Send + Sync {
     fn resume(&self, digest: &Digest, size: u64) -> Result<Box<dyn Ingest>, ContentError>;
 
     /// What interrupted ingests have left, with its size in bytes, in the order of the digests.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     fn partials(&self) -> Result<Vec<(Digest, u64)>, ContentError>;
 
     /// Removes what an interrupted ingest has left, unless one goes on with it at this moment; answers whether it did.
-    ///
-    /// # Errors
-    /// When the store cannot be written.
     fn forget(&self, digest: &Digest) -> Result<bool, ContentError>;
 
     /// The size of a visible blob in bytes; `None` when it is not there.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     fn size(&self, digest: &Digest) -> Result<Option<u64>, ContentError>;
 
     /// Opens a blob for reading from its start.
@@ -114,23 +102,14 @@ pub trait ContentStore: Debug + Send + Sync {
     }
 
     /// The blob as a file, if it is there and the store keeps files. It must not be written to.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     fn file(&self, _digest: &Digest) -> Result<Option<File>, ContentError> {
         Ok(None)
     }
 
     /// Removes a blob; removing what is not there is fine.
-    ///
-    /// # Errors
-    /// When the store cannot be written.
     fn delete(&self, digest: &Digest) -> Result<(), ContentError>;
 
     /// All visible blobs with their sizes, in the order of their digests.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     fn list(&self) -> Result<Vec<(Digest, u64)>, ContentError>;
 
     /// Reads a whole blob of at most `limit` bytes, and checks its digest again: small documents that decide what

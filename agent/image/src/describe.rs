@@ -52,9 +52,6 @@ pub struct HistoryLine {
 
 impl Images {
     /// One image, or its variant for a platform.
-    ///
-    /// # Errors
-    /// When it is not here, or not for that platform.
     pub async fn describe(&self, text: &str, platform: Option<&Platform>) -> Result<Description, PullError> {
         let found = self.find(text).await?;
         let all = self.summaries(&ImageFilter::default(), true).await?;

@@ -105,9 +105,6 @@ impl Images {
     }
 
     /// Looks for repositories in a registry: at most so many that have to do with `term`.
-    ///
-    /// # Errors
-    /// What the registry says or does.
     pub async fn search(
         &self,
         registry: &str,

@@ -110,9 +110,6 @@ impl Images {
     }
 
     /// An image that is here, to go on from.
-    ///
-    /// # Errors
-    /// When it is not whole.
     pub async fn draft_of(&self, image: &Image, hold: &Hold) -> Result<Draft, PullError> {
         let inner = Arc::clone(&self.inner);
         let hold = hold.clone();

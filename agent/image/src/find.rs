@@ -70,7 +70,7 @@ impl Images {
 }
 
 /// Among all records.
-pub(super) fn find(records: Vec<ImageRecord>, text: &str) -> Result<Found, PullError> {
+pub(crate) fn find(records: Vec<ImageRecord>, text: &str) -> Result<Found, PullError> {
     let absent = || PullError::Absent { image: text.chars().take(300).collect() };
     let hex = text.strip_prefix("sha256:").or_else(|| text.strip_prefix("sha512:")).unwrap_or(text);
     let is_hex = DIGITS.contains(&hex.len())

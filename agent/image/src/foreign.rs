@@ -8,9 +8,6 @@ use agent_base::caller::Caller;
 
 impl Images {
     /// The variant of `image` for a platform, unpacked and kept by `hold`; `None` when it has not been pulled.
-    ///
-    /// # Errors
-    /// When its documents cannot be read, or a layer cannot be unpacked.
     pub async fn variant_for(
         &self,
         image: Image,

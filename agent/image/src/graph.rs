@@ -36,9 +36,6 @@ pub(crate) struct Link {
 impl Link {
     /// Of a document that nothing names, as the store has it: its size, and the type that it says itself or has by its
     /// shape. Blocking.
-    ///
-    /// # Errors
-    /// When the document is here and cannot be read.
     pub(super) fn to(content: &dyn ContentStore, digest: &Digest) -> Result<Self, ContentError> {
         let node = read(content, digest)?.unwrap_or_default();
         let shape = if node.manifests.is_some() { OCI_INDEX } else { OWN_MANIFEST };

@@ -21,33 +21,21 @@ impl Images {
     }
 
     /// All copies, each with the digests that it keeps.
-    ///
-    /// # Errors
-    /// When the records cannot be read.
     pub async fn copies(&self) -> Result<Vec<(String, Vec<Digest>)>, PullError> {
         Ok(self.inner.records.table(TABLE).scan().await?)
     }
 
     /// The digests of all that the registry and its cache keep on this node.
-    ///
-    /// # Errors
-    /// When the records cannot be read.
     pub async fn hosted_digests(&self) -> Result<BTreeSet<Digest>, PullError> {
         kept(&self.inner).await
     }
 
     /// Records a copy, durably.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
     pub async fn keep_copy(&self, name: &str, digests: &[Digest]) -> Result<(), PullError> {
         Ok(self.inner.records.table(TABLE).put(name, &digests, Durability::Synced).await?)
     }
 
     /// Removes copies, and returns the digests that each kept.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
     pub async fn remove_copies(&self, names: &[String]) -> Result<Vec<Vec<Digest>>, PullError> {
         let table = self.inner.records.table(TABLE);
         let mut batch = Batch::default();

@@ -336,9 +336,6 @@ impl Images {
     }
 
     /// The image of that name, if it is here.
-    ///
-    /// # Errors
-    /// When the records or the content cannot be read.
     pub async fn get(&self, reference: &Reference) -> Result<Option<Image>, PullError> {
         self.inner.store.get(reference).await
     }
@@ -353,9 +350,6 @@ impl Images {
 
     /// Makes an image out of `layers`, uncompressed archives, base first, and an image configuration (OCI or Docker; its
     /// `rootfs` is filled in here). The same input gives the same digests everywhere, and doing it again does nothing.
-    ///
-    /// # Errors
-    /// When the configuration is no JSON object, or a layer cannot be unpacked.
     pub async fn import(
         &self,
         reference: &Reference,
@@ -410,9 +404,6 @@ impl Images {
     }
 
     /// Makes garbage of what interrupted pulls have brought.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
     pub async fn give_up_unfinished(&self) -> Result<(), PullError> {
         Ok(self.inner.unfinished.give_up().await?)
     }

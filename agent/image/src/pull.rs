@@ -402,9 +402,6 @@ async fn configuration(
 }
 
 /// Unpacks this host's variant of `root`, if it is here. Blocking.
-///
-/// # Errors
-/// When a layer cannot be unpacked, or is not what the configuration says.
 pub(crate) fn unpack(
     inner: &Arc<Inner>,
     root: &Digest,

@@ -90,9 +90,6 @@ impl Reference {
     }
 
     /// Another tag of the same repository.
-    ///
-    /// # Errors
-    /// When it is no tag.
     pub fn tagged(&self, tag: &str) -> Result<Self, ReferenceError> {
         if image::is_tag(tag) {
             return Ok(Self { tag: Some(tag.to_owned()), digest: None, ..self.clone() });

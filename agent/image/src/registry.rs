@@ -266,7 +266,7 @@ impl Registry {
             Err(Failure::Final(PullError::Denied { registry, .. })) => {
                 Err(PullError::WrongLogin { registry })
             }
-            Err(Failure::Final(error) | Failure::Passing(error) | Failure::Later(error, _)) => Err(error),
+            Err(Failure::Final(error) | Failure::Transient(error) | Failure::Later(error, _)) => Err(error),
             Err(Failure::Refused(_) | Failure::Challenged(_)) => Err(PullError::Interrupted),
         }
     }

@@ -45,9 +45,6 @@ pub(crate) type AllInUse<'u> = &'u (dyn Fn() -> InUse + Send + Sync);
 
 impl Images {
     /// Gives an image a further name, taking it from another image that had it.
-    ///
-    /// # Errors
-    /// When the image is not here, or the name holds a digest.
     pub async fn tag(&self, image: &str, name: &Reference) -> Result<(), PullError> {
         if name.digest().is_some() {
             return Err(PullError::Malformed(format!(
@@ -66,9 +63,6 @@ impl Images {
 
     /// Takes a name away, and the image if it was its last one; by id, all names and the image. With `force` also
     /// several names at once, and names of what containers use.
-    ///
-    /// # Errors
-    /// When it is not here, or in use.
     pub async fn remove(
         &self,
         text: &str,
@@ -223,9 +217,6 @@ impl Images {
     }
 
     /// Removes one image for want of room; answers what that freed, `None` when somebody uses it.
-    ///
-    /// # Errors
-    /// When the store cannot be read or written.
     pub async fn make_room(
         &self,
         id: &Digest,

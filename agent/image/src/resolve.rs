@@ -27,9 +27,6 @@ impl Images {
 
     /// The platforms that an image is built for, by a name with its digest. The registry is asked only if the image's
     /// index is not here. Of a distributed image, only the variants that are here count.
-    ///
-    /// # Errors
-    /// What the registry says or does.
     pub async fn platforms(
         &self,
         name: &Reference,

@@ -44,9 +44,6 @@ struct Chosen {
 
 impl Images {
     /// Writes images, by name or id, as an archive that arrives piece by piece; an error ends it.
-    ///
-    /// # Errors
-    /// When an image is not here, or not whole, or not for that platform.
     pub async fn save(
         &self,
         images: &[String],

@@ -170,9 +170,6 @@ pub enum SnapshotError {
 
 impl Snapshots {
     /// Opens the store in `root`, creating it if needed, and removes what a crash left half-made.
-    ///
-    /// # Errors
-    /// When the directories cannot be created or read.
     pub fn open(root: impl AsRef<Path>) -> Result<Self, SnapshotError> {
         let root = root.as_ref().to_path_buf();
         for name in ["layers", "containers", "incoming", "trash"] {
@@ -205,9 +202,6 @@ impl Snapshots {
     }
 
     /// Every layer that is there. Blocking.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub fn layers(&self) -> Result<Vec<DiffId>, SnapshotError> {
         let names = names(&self.dir("layers"))?;
         let digest = |hex: &String| {
@@ -218,26 +212,17 @@ impl Snapshots {
     }
 
     /// Starts a layer: an empty directory that becomes one by [`IncomingLayer::commit`]. Blocking.
-    ///
-    /// # Errors
-    /// When the directory cannot be created.
     pub fn begin_layer(&self) -> Result<IncomingLayer, SnapshotError> {
         IncomingLayer::create(self.clone())
     }
 
     /// Removes a layer; removing what is not there is fine. Blocking.
-    ///
-    /// # Errors
-    /// When the system refuses.
     pub fn delete_layer(&self, layer: &DiffId) -> Result<(), SnapshotError> {
         self.discard_layer(layer)?.map_or(Ok(()), |layer| self.bury(layer).map(drop))
     }
 
     /// Takes a layer out of sight; `None` when it is not there. What is left of it goes with [`Snapshots::bury`], or
     /// with the next opening. Blocking.
-    ///
-    /// # Errors
-    /// When the system refuses.
     pub(crate) fn discard_layer(&self, layer: &DiffId) -> Result<Option<Discarded>, SnapshotError> {
         let path = self.layer_path(layer);
         let trash = self.fresh("trash");
@@ -252,9 +237,6 @@ impl Snapshots {
     }
 
     /// Removes the files of a layer that is out of sight; answers their bytes. Blocking.
-    ///
-    /// # Errors
-    /// When the system refuses.
     pub(crate) fn bury(&self, layer: Discarded) -> Result<u64, SnapshotError> {
         let Discarded(path) = layer;
         let bytes = size::of(&path).unwrap_or_default();
@@ -263,9 +245,6 @@ impl Snapshots {
     }
 
     /// Bytes of the files of a layer. Blocking.
-    ///
-    /// # Errors
-    /// When it is not there.
     pub(crate) fn layer_size(&self, layer: &DiffId) -> Result<u64, SnapshotError> {
         if let Some(known) = self.sizes().get(layer) {
             return Ok(*known);
@@ -298,9 +277,6 @@ impl Snapshots {
     }
 
     /// Lets the writable directories of a container, which are still empty, hold so many bytes.
-    ///
-    /// # Errors
-    /// When the file system counts no projects.
     pub async fn limit(&self, container_id: &str, project: u32, bytes: u64) -> Result<(), SnapshotError> {
         let own = self.dir("containers").join(container_id);
         blocking(move || container::limit(&own, project, bytes)).await
@@ -319,9 +295,6 @@ impl Snapshots {
     }
 
     /// Removes the snapshot of a container, which must not be mounted any more; removing what is not there is fine.
-    ///
-    /// # Errors
-    /// When the system refuses.
     pub async fn remove(&self, container_id: &str) -> Result<(), SnapshotError> {
         let snapshots = self.clone();
         let id = container_id.to_owned();
@@ -329,18 +302,12 @@ impl Snapshots {
     }
 
     /// The ids of all containers that have a snapshot.
-    ///
-    /// # Errors
-    /// When the directory cannot be read.
     pub async fn list(&self) -> Result<Vec<String>, SnapshotError> {
         let dir = self.dir("containers");
         blocking(move || names(&dir)).await
     }
 
     /// Bytes that a container has written. It may go on writing meanwhile.
-    ///
-    /// # Errors
-    /// When it has no snapshot.
     pub async fn size(&self, container_id: &str) -> Result<u64, SnapshotError> {
         let upper = self.dir("containers").join(container_id).join("upper");
         blocking(move || size::of(&upper).map_err(|fault| store(&upper, &fault))).await

@@ -47,9 +47,6 @@ enum Kind {
 
 impl Images {
     /// What images take of the disk.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub async fn space(
         &self,
         users: impl Fn(&BTreeSet<Digest>, &[Reference]) -> Vec<User> + Send + 'static,

@@ -5,9 +5,6 @@ use super::{Images, PullError, Reference};
 
 impl Images {
     /// Every tag that the registry has in an image's repository. Without credentials the host's own are taken.
-    ///
-    /// # Errors
-    /// What the registry says or does, in words for the person who asked.
     pub async fn tags_in_registry(
         &self,
         repository: &Reference,

@@ -150,9 +150,6 @@ impl Images {
     }
 
     /// The digest of an image and its verdict, if a rule covers it. For one that is not here, its registry is asked.
-    ///
-    /// # Errors
-    /// When there is no such image.
     pub async fn verdict(
         &self,
         text: &str,

@@ -73,9 +73,6 @@ pub(crate) fn read(content: &dyn ContentStore, manifest: &Digest) -> Result<Run,
 }
 
 /// All variants below `root`, in the order of the index. Blocking.
-///
-/// # Errors
-/// When a document that is here cannot be read.
 pub(crate) fn all(content: &dyn ContentStore, root: &Digest) -> Result<Vec<Variant>, PullError> {
     graph::manifests(content, &Link::to(content, root)?)?
         .into_iter()
@@ -131,9 +128,6 @@ pub(crate) fn choose<'v>(variants: &'v [Variant], platform: &Platform) -> Option
 
 /// What a record says of `root`, without its name: about this host's variant if that is here, else about the one for
 /// `wanted`, else about any. Blocking.
-///
-/// # Errors
-/// When nothing of it is here.
 pub(crate) fn describe(
     inner: &Inner,
     root: &Digest,

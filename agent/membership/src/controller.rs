@@ -89,9 +89,6 @@ impl Controller {
     }
 
     /// Has the program parse the user's options, so that a typing error stops no running controller.
-    ///
-    /// # Errors
-    /// What is wrong with them.
     pub async fn check_options(&self) -> Result<(), String> {
         if self.options.is_empty() {
             return Ok(());

@@ -50,9 +50,6 @@ pub struct Interface {
 
 impl Interface {
     /// Tells the other hosts of the network that `address` is here now.
-    ///
-    /// # Errors
-    /// When the frame cannot be sent.
     pub fn announce(self, address: IpAddr) -> io::Result<()> {
         let Some(mac) = self.mac else { return Ok(()) };
         agent_runtime::send_frame(self.index, &announcement::frame(mac, address))
@@ -93,9 +90,6 @@ pub struct Addresses(Connection);
 
 impl Addresses {
     /// Connects to the kernel.
-    ///
-    /// # Errors
-    /// When there is no netlink socket to be had.
     pub fn open() -> Result<Self, NetworkError> {
         let failed = |source| NetworkError::Link { action: "open a netlink socket".into(), source };
         Connection::open().map(Self).map_err(failed)
@@ -107,9 +101,6 @@ impl Addresses {
     }
 
     /// Those of `addresses` that an earlier agent has left on this host.
-    ///
-    /// # Errors
-    /// When the kernel refuses.
     pub async fn held(&self, addresses: &[IpAddr]) -> Result<Vec<IpAddr>, NetworkError> {
         let floating = self.list().await?.into_iter().filter(Assigned::is_floating);
         Ok(floating.map(|one| one.net.addr()).filter(|address| addresses.contains(address)).collect())
@@ -159,9 +150,6 @@ impl Addresses {
     }
 
     /// Adds an address, or renews it. The kernel removes it after `lifetime`.
-    ///
-    /// # Errors
-    /// When the kernel refuses.
     pub async fn hold(
         &self,
         interface: Interface,
@@ -182,9 +170,6 @@ impl Addresses {
     }
 
     /// Removes those of `addresses` that are here as floating addresses.
-    ///
-    /// # Errors
-    /// When the kernel refuses. What is left expires.
     pub async fn release(&self, addresses: &[IpAddr]) -> Result<(), NetworkError> {
         for one in self.list().await? {
             let address = one.net.addr();

@@ -19,9 +19,6 @@ pub struct HostAddress {
 }
 
 /// All but the link-local ones: IPv4 first, and of each interface its primary address first.
-///
-/// # Errors
-/// What the kernel refused.
 pub async fn all() -> Result<Vec<HostAddress>, NetworkError> {
     let connection = Connection::open()
         .map_err(|source| NetworkError::Link { action: "open a netlink socket".into(), source })?;

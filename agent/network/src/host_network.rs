@@ -15,9 +15,6 @@ type Work = Box<dyn FnOnce() + Send>;
 static ON_HOST: OnceLock<mpsc::Sender<Work>> = OnceLock::new();
 
 /// Moves the calling thread, and those that it starts from now on, into this network namespace.
-///
-/// # Errors
-/// When it cannot be entered.
 pub fn leave_for(namespace: &Path) -> io::Result<()> {
     let (sender, queue) = mpsc::channel::<Work>();
     std::thread::Builder::new()
@@ -45,17 +42,11 @@ pub fn run<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'sta
 }
 
 /// A new socket of the host that does not block.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn socket(family: AddressFamily, kind: SocketType) -> io::Result<OwnedFd> {
     run(move || Ok(socket_with(family, kind, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)?))
 }
 
 /// Listens on an address of the host, without blocking.
-///
-/// # Errors
-/// When the address is taken, or not the host's.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let listener = run(move || TcpListener::bind(address))?;
     listener.set_nonblocking(true)?;

@@ -28,9 +28,6 @@ pub struct Known {
 
 impl Known {
     /// Reads the records.
-    ///
-    /// # Errors
-    /// When that cannot be done.
     pub async fn read(records: &Records) -> Result<Self, NetworkError> {
         let table = records.table("networks");
         let networks = table.scan().await?;
@@ -38,9 +35,6 @@ impl Known {
     }
 
     /// What the packet filter has to know of the bridges, by interface.
-    ///
-    /// # Errors
-    /// When a record is not as this version writes them.
     pub fn bridges(&self) -> Result<BTreeMap<String, BridgeRules>, NetworkError> {
         let bridges = self.networks.iter().filter(|(_, record)| record.spec.driver == Driver::Bridge);
         let rules = |(id, record): &(String, Record)| {

@@ -299,9 +299,6 @@ impl Network {
     }
 
     /// Returns when all that was retired is gone.
-    ///
-    /// # Errors
-    /// What the kernel refused.
     pub async fn settle(&self) -> Result<(), NetworkError> {
         self.inner.reaper.flush().await
     }

@@ -65,9 +65,6 @@ impl Networks {
     /// Opens the networks: makes interfaces that are missing, and deletes those that belong to none. They are made with
     /// the host's network, and their names and events told to the others. `instance` tells engines of one host apart, and
     /// is stable.
-    ///
-    /// # Errors
-    /// When the kernel refuses, or a record is not as this version writes them.
     pub async fn open(
         known: Known,
         host: Network,
@@ -193,9 +190,6 @@ impl Networks {
 
     /// Makes exactly these networks of the cluster known, by id; one that is known already stays as it is. The next engine
     /// knows them from the start: it may find containers on them before it hears of the cluster.
-    ///
-    /// # Errors
-    /// When they cannot be written down.
     pub async fn set_cluster(&self, wanted: BTreeMap<String, NetworkSpec>) -> Result<(), NetworkError> {
         let known: Vec<_> = self
             .entries()
@@ -329,9 +323,6 @@ impl Networks {
     }
 
     /// Deletes the interfaces of all networks; the next open makes them again.
-    ///
-    /// # Errors
-    /// What the kernel refused.
     pub async fn withdraw(&self) -> Result<(), NetworkError> {
         let entries: Vec<_> =
             self.entries().values().filter(|entry| !entry.is_permanent()).cloned().collect();
@@ -403,9 +394,6 @@ impl Networks {
     }
 
     /// A network by id, name or unique beginning of the id, in this order.
-    ///
-    /// # Errors
-    /// When none or several match.
     pub fn find(&self, wanted: &str) -> Result<Arc<Entry>, NetworkError> {
         let entries = self.entries();
         let mut shown = entries.values().filter(|entry| entry.is_shown());

@@ -175,9 +175,6 @@ impl Overlay {
 
     /// Takes the interfaces away, and with them all that leads over them; containers stay as they are. Before
     /// [`Overlay::set`] it does nothing.
-    ///
-    /// # Errors
-    /// What the kernel refused.
     pub async fn remove(&self) -> Result<(), NetworkError> {
         let mut state = self.state.lock().await;
         let Some(removed) = state.take() else { return Ok(()) };

@@ -90,9 +90,6 @@ pub fn add_isolation(config: &mut ContainerConfig, given: v1::Isolation) -> Resu
 }
 
 /// What is to be kept of a container's output; the options are judged when it is made.
-///
-/// # Errors
-/// When there is no such driver.
 pub fn logging(asked: &v1::Logging) -> Result<Logging, Invalid> {
     Logging::new(&asked.driver, asked.options.clone().into_iter().collect()).or_else(|error| match error {
         EngineError::Invalid { field, rule } => invalid(field, rule),

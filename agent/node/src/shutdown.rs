@@ -44,9 +44,6 @@ impl Shutdown {
     }
 
     /// Ends on SIGTERM and SIGINT; with all containers when the host is going down.
-    ///
-    /// # Errors
-    /// When a handler cannot be installed.
     pub fn on_signals(&self) -> std::io::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;

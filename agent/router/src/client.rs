@@ -39,9 +39,6 @@ impl Client {
     }
 
     /// The router's status, or `None` if none is running.
-    ///
-    /// # Errors
-    /// If the socket cannot be used, or the router does not answer.
     pub async fn status(&self) -> Result<Option<Status>, Error> {
         match self.call(&Request::Status).await {
             Ok(Reply::Status(status)) => Ok(Some(status)),
@@ -64,9 +61,6 @@ impl Client {
     }
 
     /// The load of each service whose backends ask for it to be counted.
-    ///
-    /// # Errors
-    /// If no router answers, or one of a version that measures none.
     pub async fn load(&self) -> Result<BTreeMap<String, Load>, Error> {
         match self.call(&Request::Load).await? {
             Reply::Load(load) => Ok(load),
@@ -87,9 +81,6 @@ impl Client {
 
     /// Stops the router, if one is running. Its ports and control socket are gone on return; the process exits
     /// once the requests in progress are answered, after 10 seconds at most.
-    ///
-    /// # Errors
-    /// If the socket cannot be used, or the router does not answer.
     pub async fn stop(&self) -> Result<(), Error> {
         match self.call(&Request::Stop).await {
             Err(Error::NotRunning(_)) => Ok(()),

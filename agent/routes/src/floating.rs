@@ -9,7 +9,6 @@ mod exchange;
 mod hook;
 mod member;
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -162,7 +161,7 @@ impl Floating {
                     continue;
                 }
                 let file = file.clone();
-                match spawn_blocking(move || save(&file, &bytes).map(|()| bytes)).await {
+                match spawn_blocking(move || disk::replace_file(&file, &bytes).map(|()| bytes)).await {
                     Ok(Ok(bytes)) => saved = bytes,
                     Ok(Err(error)) => warn!(%error, "cannot save the floating addresses for the next start"),
                     Err(_) => return,
@@ -170,12 +169,4 @@ impl Floating {
             }
         });
     }
-}
-
-fn save(file: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let temporary = file.with_extension("new");
-    let mut new = std::fs::File::create(&temporary)?;
-    new.write_all(bytes)?;
-    new.sync_all()?;
-    std::fs::rename(temporary, file)
 }

@@ -87,9 +87,6 @@ fn listed(mismatches: &[Mismatch]) -> String {
 
 /// Compares the process `pid`, which waits at the gate of a container made from `spec`, with `spec`. `netns` is
 /// the network namespace that was handed over with it.
-///
-/// # Errors
-/// When anything differs, or cannot be read.
 pub fn attest(
     spec: &ContainerSpec,
     pid: i32,

@@ -49,18 +49,12 @@ pub enum ReadOnly {
 }
 
 /// A detached copy of the mount that `source` lies on, from there on; `recursive` with the mounts below.
-///
-/// # Errors
-/// When the kernel refuses, for instance a mount that must not be copied.
 pub fn bind(source: BorrowedFd<'_>, recursive: bool) -> io::Result<OwnedFd> {
     mount::clone(source, recursive)
 }
 
 /// The host's files with all mounts, for hooks of a container to see: without write access, and what is mounted later on
 /// one side does not show on the other.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn host_files() -> io::Result<OwnedFd> {
     let tree = mount::clone_path(Path::new("/"), true)?;
     let set = libc::MOUNT_ATTR_RDONLY;
@@ -71,9 +65,6 @@ pub fn host_files() -> io::Result<OwnedFd> {
 
 /// Gives the calling thread a mount namespace of its own, from which nothing reaches the host's. It ends with the
 /// thread, and what was attached in it is detached then.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn leave_namespace() -> io::Result<()> {
     nix::sched::unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_FS)?;
     mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
@@ -82,9 +73,6 @@ pub fn leave_namespace() -> io::Result<()> {
 }
 
 /// Sets what a detached mount lets a container do. Device nodes never open on it.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn restrict(
     mount: BorrowedFd<'_>,
     read_only: ReadOnly,
@@ -106,9 +94,6 @@ pub fn restrict(
 }
 
 /// Takes the bits of other users' rights from programs on a detached mount, and the right to be executed.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn forbid(mount: BorrowedFd<'_>, suid: bool, exec: bool, recursive: bool) -> io::Result<()> {
     let bit = |wanted: bool, bit: u64| if wanted { bit } else { 0 };
     let set = bit(suid, libc::MOUNT_ATTR_NOSUID) | bit(exec, libc::MOUNT_ATTR_NOEXEC);
@@ -136,9 +121,6 @@ pub fn memory_of(namespace: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {
 }
 
 /// A new detached filesystem: `options` are `key=value` or bare words, as `fsconfig(2)` takes them.
-///
-/// # Errors
-/// When the kernel has no such filesystem or refuses an option or the source.
 pub fn filesystem(fstype: &str, source: Option<&str>, options: &[String]) -> io::Result<OwnedFd> {
     let context = fsopen(fstype, FsOpenFlags::FSOPEN_CLOEXEC)?;
     if let Some(source) = source {
@@ -149,17 +131,11 @@ pub fn filesystem(fstype: &str, source: Option<&str>, options: &[String]) -> io:
 }
 
 /// Attaches a detached mount on a directory of the host.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn attach(mount: BorrowedFd<'_>, on: BorrowedFd<'_>) -> io::Result<()> {
     mount::attach(mount, on)
 }
 
 /// Takes away what is mounted at `path`; whoever uses it still can.
-///
-/// # Errors
-/// When nothing is mounted there.
 pub fn detach(path: &Path) -> io::Result<()> {
     Ok(unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW)?)
 }
@@ -176,9 +152,6 @@ pub fn layers(lower: &[PathBuf]) -> io::Result<OwnedFd> {
 }
 
 /// As [`layers`], on any kernel, for a thread that has called [`leave_namespace`].
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn layers_by_name(lower: &[PathBuf]) -> io::Result<OwnedFd> {
     stacked(lower, Naming::Names)
 }

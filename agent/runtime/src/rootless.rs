@@ -24,9 +24,6 @@ fn root_is_a_user(uid_map: &str) -> bool {
 }
 
 /// Moves the calling thread into new namespaces of these kinds.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn new_namespaces(kinds: rustix::thread::ThreadNameSpaceType) -> std::io::Result<()> {
     crate::sys::task::unshare(kinds.bits().into())
 }

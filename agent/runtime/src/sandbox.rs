@@ -65,9 +65,6 @@ pub fn has_landlock() -> bool {
 
 /// Closes whatever was inherited beside standard input, output and error. For the first line of a `main`: nothing may own
 /// a descriptor yet.
-///
-/// # Errors
-/// When the kernel refuses.
 pub fn close_inherited() -> io::Result<()> {
     sys::descriptor::close_range(3, u32::MAX)
 }

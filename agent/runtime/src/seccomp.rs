@@ -40,9 +40,6 @@ pub fn default_filter(capabilities: CapSet) -> Result<Vec<Instruction>, ProfileE
 }
 
 /// Whether a filter of the specification can be made.
-///
-/// # Errors
-/// What stands in the way, in words.
 pub fn check(profile: &oci_spec::runtime::LinuxSeccomp) -> Result<(), String> {
     custom::filter(profile).map(drop)
 }

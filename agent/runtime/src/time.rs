@@ -9,11 +9,6 @@ pub(crate) fn now_ns() -> u64 {
     seconds.saturating_mul(1_000_000_000).saturating_add(u64::try_from(now.tv_nsec).unwrap_or(0))
 }
 
-/// Milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    now_ns() / 1_000_000
-}
-
 /// Milliseconds since the host was started, its sleep included. Leases are measured by it.
 #[must_use]
 pub fn boot_ms() -> u64 {

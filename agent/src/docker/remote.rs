@@ -17,9 +17,6 @@ use tokio::net::TcpListener;
 use super::Door;
 
 /// Listens there.
-///
-/// # Errors
-/// When it cannot, or the certificates are not to be used.
 pub(super) fn open(address: SocketAddr, keys: &Path) -> Result<Door, ServerError> {
     let config = config(keys)?;
     let failed = |source| ServerError::Socket { path: format!("tcp://{address}").into(), source };

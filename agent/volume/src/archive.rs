@@ -21,18 +21,12 @@ const METADATA: [&str; 6] = [
 ];
 
 /// Starts to write the archive of a directory to the program's output.
-///
-/// # Errors
-/// When tar is not installed.
 pub fn pack(directory: &Path) -> Result<Running, Error> {
     let sandbox = TAR.confined(&["CAP_DAC_OVERRIDE"])?.read_only(directory, "/volume");
     sandbox.args(["--create", "--sparse", "--directory=/volume"]).args(METADATA).arg(".").spawn()
 }
 
 /// Unpacks an archive into a directory. One that `is_wrapped` has that directory itself, under the name `data`.
-///
-/// # Errors
-/// When the archive is damaged or breaks off, or the disk is full.
 pub async fn unpack(
     archive: impl Stream<Item = Result<Vec<u8>, Error>>,
     directory: &Path,

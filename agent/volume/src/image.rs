@@ -39,9 +39,6 @@ pub struct Image {
 }
 
 /// Fails unless this host has all that images need.
-///
-/// # Errors
-/// What it lacks.
 pub fn check_host() -> Result<(), Error> {
     [BTRFS, MKFS, LOSETUP, SETPRIV].iter().try_for_each(|tool| tool.find().map(drop))?;
     let why = match rustix::fs::access("/dev/loop-control", rustix::fs::Access::WRITE_OK) {
@@ -118,9 +115,6 @@ impl Image {
     }
 
     /// Creates the live subvolume, empty, unless it exists.
-    ///
-    /// # Errors
-    /// When btrfs fails.
     pub async fn create_live(&self) -> Result<(), Error> {
         if !self.live().exists() {
             BTRFS.command()?.args(["subvolume", "create"]).arg(self.live()).output().await?;
@@ -131,9 +125,6 @@ impl Image {
     }
 
     /// Mounts the file system, unless it is mounted.
-    ///
-    /// # Errors
-    /// When it does not exist, or the kernel refuses.
     pub async fn mount(&self) -> Result<(), Error> {
         let root = self.root();
         if !self.is_mounted() {
@@ -159,9 +150,6 @@ impl Image {
     }
 
     /// Unmounts it, if it is mounted.
-    ///
-    /// # Errors
-    /// When the kernel refuses.
     pub async fn unmount(&self) -> Result<(), Error> {
         if !self.is_mounted() {
             return Ok(());
@@ -172,9 +160,6 @@ impl Image {
     }
 
     /// Unmounts and deletes it, if it exists.
-    ///
-    /// # Errors
-    /// When the kernel refuses.
     pub async fn delete(&self) -> Result<(), Error> {
         self.unmount().await?;
         if self.size().is_none() {

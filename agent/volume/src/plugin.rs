@@ -32,9 +32,6 @@ pub struct Plugin {
 }
 
 /// The plugin of this name.
-///
-/// # Errors
-/// When there is none.
 pub fn find(directories: &[PathBuf], name: &str) -> Result<Plugin, Error> {
     let address = |dir: &PathBuf| {
         let sockets = [dir.join(format!("{name}.sock")), dir.join(name).join(format!("{name}.sock"))];

@@ -53,9 +53,6 @@ pub fn is_installed() -> bool {
 }
 
 /// Fails unless the program runs in its sandbox.
-///
-/// # Errors
-/// What this host lacks.
 pub async fn check_host() -> Result<(), Error> {
     sandbox()?.arg("version").output().await.map(drop)
 }
@@ -148,9 +145,6 @@ async fn backup_id(mut running: Running, tolerated: &[i32]) -> Result<String, Er
 
 impl Repository {
     /// `secret` has the lines `RESTIC_PASSWORD=...` and, for S3, `AWS_ACCESS_KEY_ID=...` and so on.
-    ///
-    /// # Errors
-    /// When it has other lines.
     pub fn new(location: &str, secret: &[u8], cache: PathBuf) -> Result<Self, Error> {
         let keys = Keys::parse(secret)
             .map_err(|why| Error::Refused(format!("the backup's secret is invalid: {why}")))?;
@@ -232,9 +226,6 @@ impl Repository {
     }
 
     /// Starts to read a backup of [`Repository::back_up_stream`].
-    ///
-    /// # Errors
-    /// When restic cannot be started.
     pub fn read_stream(&self, id: &str) -> Result<(Running, PipeReader), Error> {
         let (reader, writer) = std::io::pipe().map_err(Error::host("create a pipe for", &self.cache))?;
         Ok((
@@ -291,17 +282,11 @@ impl Repository {
     }
 
     /// Reads and checks all its data.
-    ///
-    /// # Errors
-    /// What is damaged.
     pub async fn verify(&self) -> Result<(), Error> {
         self.restic()?.args(["check", "--quiet", "--read-data"]).output().await.map(drop)
     }
 
     /// Restores a backup as the directory `data` in `parent`. An empty `id` means the latest.
-    ///
-    /// # Errors
-    /// When there is no such backup, or it is unclear which one is meant.
     pub async fn restore(&self, id: &str, parent: &Path) -> Result<(), Error> {
         let all = self.list().await?;
         let location = &self.location;

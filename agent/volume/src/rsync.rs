@@ -38,9 +38,6 @@ pub fn is_installed() -> bool {
 }
 
 /// Fails unless the programs run in their sandbox.
-///
-/// # Errors
-/// What this host lacks.
 pub async fn check_host() -> Result<(), Error> {
     FIND.find()?;
     RSYNC.confined(&WRITER)?.arg("--version").output().await.map(drop)
@@ -64,9 +61,6 @@ pub struct Directory {
 impl Directory {
     /// A time that is earlier than the ctime of every file that changes from now on. The sync sees to that for files that
     /// are mapped into memory: their ctime changes only when a clean page is written.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub async fn clock_ms(&self) -> Result<u64, Error> {
         let now = agent_base::now_ms().saturating_sub(CLOCK_MARGIN_MS);
         tool::sync(&self.path).await.map(|()| now)
@@ -88,9 +82,6 @@ impl Directory {
 
     /// Gives the files that were changed since [`Directory::clock_ms`] a new ctime, and syncs them so that their next change
     /// does too. A program that tells changes by ctime then misses none that was made through a memory map.
-    ///
-    /// # Errors
-    /// When the disk fails.
     pub async fn touch_changed_since(&self, since_ms: u64) -> Result<(), Error> {
         let sandbox =
             FIND.confined(&["CAP_DAC_OVERRIDE", "CAP_FOWNER"])?.writable(&self.path, "/volume/data");
@@ -118,9 +109,6 @@ impl Source for Directory {
 }
 
 /// Serves one connection of a [`Mirror`], read-only.
-///
-/// # Errors
-/// When rsync cannot be started. What fails later is for the other end to tell.
 pub async fn serve(source: &Directory, changed_since_ms: u64, stream: DuplexStream) -> Result<(), Error> {
     let scratch = tempfile::tempdir_in(&source.scratch).map_err(Error::host("write to", &source.scratch))?;
     let config = scratch.path().join("rsyncd.conf");

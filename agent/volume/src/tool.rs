@@ -222,9 +222,6 @@ impl Running {
     }
 
     /// Waits for its end.
-    ///
-    /// # Errors
-    /// What it said, unless its exit code is 0.
     pub async fn finish(self) -> Result<(), Error> {
         self.finish_with(&[]).await.map(drop)
     }
@@ -257,17 +254,11 @@ async fn tail(stream: Option<impl AsyncRead + Unpin>, say: watch::Sender<String>
 }
 
 /// Writes all of the file system of `path` to its disk.
-///
-/// # Errors
-/// When the disk fails.
 pub async fn sync(path: &Path) -> Result<(), Error> {
     on_file("sync", path, |file| Ok(rustix::fs::syncfs(file)?)).await
 }
 
 /// Writes one file and its name to the disk, without waiting for what others have written to that file system.
-///
-/// # Errors
-/// When the disk fails.
 pub async fn sync_file(path: &Path) -> Result<(), Error> {
     on_file("sync", path, std::fs::File::sync_all).await?;
     on_file("sync", path.parent().unwrap_or(path), std::fs::File::sync_all).await

@@ -9,9 +9,6 @@ use croner::{
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 /// Checks that there is such a time.
-///
-/// # Errors
-/// What it has to look like.
 pub fn check(schedule: &Schedule) -> Result<(), String> {
     match next(&cron(schedule)?, zone(schedule)?, Timestamp::default()) {
         Some(_) => Ok(()),

@@ -23,9 +23,6 @@ impl SharedIds {
     }
 
     /// Ids from the system's random source.
-    ///
-    /// # Errors
-    /// When it has none.
     pub fn random() -> Result<Self, RandomError> {
         let mut seed = [0; 8];
         let random = rustls::crypto::ring::default_provider().secure_random;

@@ -22,9 +22,6 @@ pub const ADMIN: &str = "admin";
 impl Ca {
     /// Makes sure that the directory holds a bundle with at least half of its
     /// life left.
-    ///
-    /// # Errors
-    /// When a file can't be read or written, or signing fails.
     pub fn ensure_admin_bundle(&self, dir: &Path, now: SystemTime) -> Result<(), CaError> {
         let at = |name: &str| dir.join(name);
         let file = |path: &Path| {

@@ -56,9 +56,6 @@ pub enum BackupError {
 }
 
 /// Encrypts. Takes half a second of a processor.
-///
-/// # Errors
-/// When the passphrase is too short, or there are no random numbers.
 pub fn seal(saved: &Saved, passphrase: &str) -> Result<Vec<u8>, BackupError> {
     if passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
         return Err(BackupError::Short);
@@ -73,9 +70,6 @@ pub fn seal(saved: &Saved, passphrase: &str) -> Result<Vec<u8>, BackupError> {
 }
 
 /// Decrypts.
-///
-/// # Errors
-/// When it is no backup, or not of this passphrase.
 pub fn open(file: &[u8], passphrase: &str) -> Result<Saved, BackupError> {
     let rest = file.strip_prefix(MAGIC).ok_or(BackupError::Format)?;
     let (open, text) = rest.split_first_chunk::<{ SALT + NONCE_LEN }>().ok_or(BackupError::Format)?;

@@ -21,9 +21,6 @@ fn purpose(id: &FileId, number: u64) -> String {
 }
 
 /// How long a value is, in bytes.
-///
-/// # Errors
-/// When the log cannot carry so much.
 pub(crate) fn size(kind: FileKind, value: &[u8]) -> Result<u32, SpecError> {
     let most = match kind {
         FileKind::Secret => MAX_SECRET_BYTES,
@@ -35,9 +32,6 @@ pub(crate) fn size(kind: FileKind, value: &[u8]) -> Result<u32, SpecError> {
 }
 
 /// Refuses a template that no agent could fill in.
-///
-/// # Errors
-/// What in it makes no sense.
 pub(crate) fn check_template(value: &[u8]) -> Result<(), SpecError> {
     let text = std::str::from_utf8(value).map_err(|_| "a template must be text".to_owned());
     let read = text.and_then(|text| template::Template::of_file(text).map(drop));
@@ -45,9 +39,6 @@ pub(crate) fn check_template(value: &[u8]) -> Result<(), SpecError> {
 }
 
 /// Encrypts the value of one version.
-///
-/// # Errors
-/// When the system has no random numbers.
 pub fn seal(ca: &Ca, id: &FileId, number: u64, value: &[u8]) -> Result<Sealed, CaError> {
     Ok(Sealed(ca.seal(&purpose(id, number), value)?.into()))
 }

@@ -1,8 +1,8 @@
 //! Files nobody but their owner may read: directories 0700, files 0600, and a
 //! file is either the old one or the new one, also after a power cut.
 
-use std::fs::{DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, Write as _};
+use std::fs::{DirBuilder, File, Permissions};
+use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
@@ -11,9 +11,6 @@ pub(crate) const ROOT_KEY: &str = "root.key";
 pub(crate) const ROOT: &str = "root.pem";
 
 /// Makes a directory (and its parents) that only the owner may enter.
-///
-/// # Errors
-/// Whatever the file system answers.
 pub(crate) fn private_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     // It may have been there before, with other permissions.
@@ -35,22 +32,10 @@ pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     let mut temporary = std::ffi::OsString::from(".");
     temporary.push(name);
     temporary.push(".new");
-    let temporary = dir.join(temporary);
-    match std::fs::remove_file(&temporary) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
-    File::open(dir)?.sync_all()
+    disk::replace_file_via(path, &dir.join(temporary), &[content]).map(drop)
 }
 
 /// Reads a file that may be absent.
-///
-/// # Errors
-/// Whatever the file system answers, except that there is no such file.
 pub fn read_if_there(path: &Path) -> io::Result<Option<String>> {
     match std::fs::read_to_string(path) {
         Ok(text) => Ok(Some(text)),
@@ -60,9 +45,6 @@ pub fn read_if_there(path: &Path) -> io::Result<Option<String>> {
 }
 
 /// Removes a file that may be absent, also for after a power cut.
-///
-/// # Errors
-/// Whatever the file system answers, except that there is no such file.
 pub(crate) fn remove_if_there(path: &Path) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -63,9 +63,6 @@ impl VerifiedRequest {
 
 impl Ca {
     /// Issues a certificate for the key of a request.
-    ///
-    /// # Errors
-    /// When signing fails.
     pub fn issue(
         &self,
         name: &PeerName,
@@ -76,9 +73,6 @@ impl Ca {
     }
 
     /// As [`Ca::issue`], for so long.
-    ///
-    /// # Errors
-    /// When signing fails.
     pub fn issue_for(
         &self,
         name: &PeerName,
@@ -94,9 +88,6 @@ impl Ca {
     }
 
     /// Makes a key and issues a certificate for it.
-    ///
-    /// # Errors
-    /// When there are no random numbers or signing fails.
     pub fn issue_with_key(&self, name: &PeerName, now: SystemTime) -> Result<Keyed, CaError> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(CaError::Key)?;
         let issued = self.issue_for_key(name, &key, now, LEAF_LIFE)?;
@@ -104,9 +95,6 @@ impl Ca {
     }
 
     /// Issues a certificate for a key at hand.
-    ///
-    /// # Errors
-    /// When signing fails.
     pub(super) fn issue_for_key(
         &self,
         name: &PeerName,

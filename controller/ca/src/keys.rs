@@ -150,18 +150,12 @@ impl Keys {
     }
 
     /// Reads the file.
-    ///
-    /// # Errors
-    /// When it is not there, or not one of keys.
     pub fn read(path: &Path) -> Result<Self, KeysError> {
         let read = || -> io::Result<Self> { Ok(serde_json::from_slice(&std::fs::read(path)?)?) };
         read().map_err(|source| KeysError::File { path: path.to_owned(), source })
     }
 
     /// Takes the keys over into the directory of the authority, if the controller `name` may found the cluster now.
-    ///
-    /// # Errors
-    /// When the directory can't be written.
     pub fn found(&self, ca_dir: &Path, name: &str, now: Timestamp) -> Result<bool, CaError> {
         let may = self.founder == name && now < self.founding_ends;
         if may {

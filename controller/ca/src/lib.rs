@@ -229,9 +229,6 @@ impl Ca {
     }
 
     /// Makes a join token that pins this root.
-    ///
-    /// # Errors
-    /// When the system has no random numbers.
     pub fn make_token(&self) -> Result<JoinToken, CaError> {
         JoinToken::make(&self.root_der(), rustls::crypto::ring::default_provider().secure_random)
     }

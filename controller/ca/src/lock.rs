@@ -17,18 +17,12 @@ const IN_STATE: &str = "key that unlocks controllers";
 
 impl Ca {
     /// Whether the keys in a directory are locked.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn is_locked(dir: &Path) -> Result<bool, CaError> {
         settle(dir)?;
         Ok(dir.join(LOCKED).exists())
     }
 
     /// Opens the locked authority that is kept in a directory.
-    ///
-    /// # Errors
-    /// When the key is another one, or the authority is damaged.
     pub fn unlock(dir: &Path, key: UnlockKey) -> Result<Self, CaError> {
         let missing = || CaError::File { path: dir.to_owned(), source: std::io::ErrorKind::NotFound.into() };
         let known = Authority::read(dir, Some(&key))?.ok_or_else(missing)?;
@@ -38,9 +32,6 @@ impl Ca {
     }
 
     /// The command that makes all controllers lock their keys with this one, or unlock them for good.
-    ///
-    /// # Errors
-    /// When the system has no random numbers.
     pub fn lock_keys(&self, key: Option<&UnlockKey>) -> Result<Command, CaError> {
         let sealed = key.map(|key| self.seal(IN_STATE, key.to_text().as_bytes())).transpose()?;
         Ok(Command::LockKeys { unlock_key: sealed.map(|sealed| Sealed(sealed.into())) })

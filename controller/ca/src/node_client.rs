@@ -172,17 +172,11 @@ impl NodeClients {
     }
 
     /// A client of a node's API. Connects with the first call.
-    ///
-    /// # Errors
-    /// When the node has no usable address.
     pub fn node(&self, node: &Destination) -> Result<NodeControlClient, DialError> {
         self.channel(node).map(NodeControlClient::new)
     }
 
     /// The connection to a node, for any of its services.
-    ///
-    /// # Errors
-    /// When the node has no usable address.
     pub fn channel(&self, node: &Destination) -> Result<Channel, DialError> {
         let mut pool = self.pool();
         if let Some(pooled) = pool.get(&node.id)

@@ -41,9 +41,6 @@ fn ends(retired_at: Timestamp) -> SystemTime {
 
 impl Ca {
     /// A new root, as the command that makes it the cluster's.
-    ///
-    /// # Errors
-    /// When it cannot be made or signed.
     pub fn next_root(&self, now: SystemTime, at: Timestamp) -> Result<Command, CaError> {
         let next = Root::make(self.cluster_id(), now)?;
         let link = self.root().sign_root(&next, self.cluster_id(), now)?;
@@ -54,9 +51,6 @@ impl Ca {
 
     /// Takes over the lock and the roots that the newest State names, first onto the disk: what is in use here is there after a crash.
     /// Answers whether the roots are others than before.
-    ///
-    /// # Errors
-    /// When the State's root is another one and its key does not open, or cannot be kept.
     pub fn follow(&self, newest: impl FnOnce() -> State) -> Result<bool, CaError> {
         let _alone = self.0.following.lock();
         let state = newest();

@@ -76,9 +76,6 @@ impl SealingKey {
 
 impl Ca {
     /// Encrypts `plain` for a purpose.
-    ///
-    /// # Errors
-    /// When the system has no random numbers.
     pub fn seal(&self, purpose: &str, plain: &[u8]) -> Result<String, CaError> {
         self.0.sealing.seal(purpose, plain)
     }

@@ -49,9 +49,6 @@ pub enum TlsError {
 }
 
 /// What the server side of every connection uses.
-///
-/// # Errors
-/// When rustls refuses the protocol.
 pub fn server_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ServerConfig>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let trust = Arc::new(Trust::new(ca, Arc::clone(&provider)));
@@ -66,9 +63,6 @@ pub fn server_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ServerConf
 }
 
 /// What a controller uses to dial others; it shows its own certificate.
-///
-/// # Errors
-/// When rustls refuses the protocol.
 pub fn client_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let trust = Arc::new(Trust::new(ca, Arc::clone(&provider)));

@@ -45,9 +45,6 @@ pub enum TokenError {
 
 impl JoinToken {
     /// Makes a token with a fresh secret for the cluster of this root.
-    ///
-    /// # Errors
-    /// When the system has no random numbers.
     pub fn make(root_der: &[u8], random: &dyn SecureRandom) -> Result<Self, CaError> {
         let mut secret = [0; SECRET_BYTES];
         random.fill(&mut secret).map_err(|_| CaError::Random)?;

@@ -46,9 +46,6 @@ pub enum UnlockError {
 }
 
 /// Opens the keys in a data directory, with the key in a file if they are locked.
-///
-/// # Errors
-/// When there is no such file, or it holds another key.
 pub fn open(data_dir: &Path, key_file: Option<&Path>) -> Result<Ca, UnlockError> {
     let keys = data_dir.join("ca");
     match key_file.filter(|_| Ca::is_locked(&keys).unwrap_or(false)) {
@@ -114,9 +111,6 @@ async fn attempt(keys: &Path, mut stream: UnixStream) -> Result<Ca, CaError> {
 }
 
 /// Asks for the unlock key, or reads it from standard input, and brings it to the controller that waits for it.
-///
-/// # Errors
-/// When none waits there, or the key is a wrong one.
 pub async fn bring(data_dir: &Path) -> Result<(), UnlockError> {
     let path = data_dir.join(SOCKET);
     let not_waiting = || UnlockError::NotWaiting(data_dir.to_owned());

@@ -22,17 +22,11 @@ impl fmt::Debug for UnlockKey {
 
 impl UnlockKey {
     /// A new one.
-    ///
-    /// # Errors
-    /// When the system has no random numbers.
     pub fn make() -> Result<Self, CaError> {
         SealingKey::random().map(Self)
     }
 
     /// Reads what [`Self::to_text`] gave.
-    ///
-    /// # Errors
-    /// When it is none.
     pub fn parse(text: &str) -> Result<Self, CaError> {
         let key = [PREFIX, SWARM_PREFIX].iter().find_map(|prefix| text.trim().strip_prefix(*prefix));
         let key = key.and_then(SealingKey::from_text);

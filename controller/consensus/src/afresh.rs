@@ -15,9 +15,6 @@ const PIECE: u64 = 16 << 20;
 
 /// The State after the last entry of a log, and that entry's term and index. Entries are applied whether this
 /// controller knew them to be committed or not: what was acknowledged may be among the last ones.
-///
-/// # Errors
-/// When the log cannot be read or understood.
 pub fn replay(log: &dyn LogStore) -> Result<(State, u64, u64), RaftError> {
     let contents = log.load().map_err(OpenError::Log)?;
     let mut state = match log.snapshot().map_err(OpenError::Log)? {
@@ -43,9 +40,6 @@ pub fn replay(log: &dyn LogStore) -> Result<(State, u64, u64), RaftError> {
 }
 
 /// Makes an empty log that of a group of one, which begins with this State after the entry `index` of `term`.
-///
-/// # Errors
-/// When it cannot be written.
 pub fn begin(log: &dyn LogStore, number: u64, state: &State, term: u64, index: u64) -> Result<(), RaftError> {
     let voters = ConfState::from((vec![number], Vec::new()));
     let data = snapshot::encode(state).map_err(|error| SnapshotError::Json { index, error })?;

@@ -57,9 +57,6 @@ pub fn encode_command(command: &Command) -> Result<Vec<u8>, EncodeError> {
 }
 
 /// Decodes the command of a log entry.
-///
-/// # Errors
-/// When a newer controller wrote it, or it is no command.
 pub fn decode_command(bytes: &[u8]) -> Result<Command, DecodeError> {
     match bytes.split_first() {
         None => Err(DecodeError::Empty),

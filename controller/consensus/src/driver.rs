@@ -87,9 +87,6 @@ impl Consensus {
     /// Opens a voter on its log. A new log is founded with `settings.founders`.
     ///
     /// The caller restores the state from the log's snapshot first: entries after it come as `Apply`.
-    ///
-    /// # Errors
-    /// When the log cannot be read, or contradicts itself.
     pub fn open(settings: &RaftSettings, log: Arc<dyn LogStore>) -> Result<Self, OpenError> {
         founding(settings, log.as_ref())?;
         let view = LogView::open(log)?;

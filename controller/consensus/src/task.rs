@@ -52,9 +52,6 @@ impl RaftThread {
     }
 
     /// Ends it after what is under way, and closes the log.
-    ///
-    /// # Errors
-    /// When it had failed.
     pub async fn stop(mut self, store: &Store) -> Result<(), RaftError> {
         store.stop().await;
         let outcome = (&mut self.ended).await.unwrap_or(Ok(()));

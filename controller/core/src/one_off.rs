@@ -1,6 +1,6 @@
 //! One-off commands (`ctl service run`): a job with one task and the settings of another service, its origin.
 //!
-//! The task is prepared and then waits until the job's [`START_LABEL`] names it, so that a client can attach before
+//! The task is prepared and then waits until the job's [`ONE_OFF_START_LABEL`] names it, so that a client can attach before
 //! there is any output. Only the named task ever starts, so the command runs at most once.
 //!
 //! The job keeps the stack label on its container, so the scheduler knows where its volumes are. The service itself has
@@ -13,21 +13,18 @@ use std::collections::BTreeMap;
 use container_spec::health::Healthcheck;
 use container_spec::mount::{Kind, Mount};
 use container_spec::placeholder;
-use container_spec::task::{DOCKER_DEFAULTS_LABEL, TaskOptions};
+use container_spec::task::{DOCKER_DEFAULTS_LABEL, ONE_OFF_LABEL, ONE_OFF_START_LABEL, TaskOptions};
 
 use crate::ids::ServiceId;
 use crate::object::{STACK_LABEL, Service, Task, is_of_stack};
 use crate::resources::Resources;
-use crate::spec::container::{LABEL, is_one_off};
+use crate::spec::container::is_one_off;
 use crate::spec::{
     ContainerSpec, EndpointMode, Logging, Mode, RestartCondition, RestartPolicy, ServiceNetwork, ServiceSpec,
 };
 use crate::state::State;
 
 pub use self::place::{Place, place, slot_volumes};
-
-/// A label of the job. Its value is the ID of the task that may start.
-pub const START_LABEL: &str = "roadstead.one-off.start";
 
 /// Characters of the origin's name that fit into a DNS label beside the suffix.
 const MAX_ORIGIN_NAME: usize = 52;
@@ -45,12 +42,12 @@ pub struct Overrides {
 
 /// Whether the client has told this task of a one-off job to start.
 pub(crate) fn may_start(job: &Service, task: &Task) -> bool {
-    job.spec.labels.get(START_LABEL).is_some_and(|id| id == task.id.as_str())
+    job.spec.labels.get(ONE_OFF_START_LABEL).is_some_and(|id| id == task.id.as_str())
 }
 
 /// Whether the client has named another task: one that this task replaced when its node was removed.
 pub(crate) fn never_starts(job: &Service, task: &Task) -> bool {
-    job.spec.labels.contains_key(START_LABEL) && !may_start(job, task)
+    job.spec.labels.contains_key(ONE_OFF_START_LABEL) && !may_start(job, task)
 }
 
 /// The one-off jobs whose origin is a service of this stack.
@@ -101,7 +98,7 @@ pub fn spec(origin: &Service, id: &ServiceId, overrides: &Overrides, place: Plac
     };
     ServiceSpec {
         name: name(&origin.spec.name, id),
-        labels: [(LABEL.to_owned(), origin.spec.name.clone())].into(),
+        labels: [(ONE_OFF_LABEL.to_owned(), origin.spec.name.clone())].into(),
         mode: Mode::ReplicatedJob,
         replicas: 1,
         container,
@@ -118,7 +115,7 @@ fn container(origin: &Service, overrides: &ContainerSpec) -> ContainerSpec {
     let mut container = origin.spec.container.clone();
     // Proxies such as Traefik send traffic to containers by their labels.
     container.labels.retain(|key, _| key == STACK_LABEL || key == DOCKER_DEFAULTS_LABEL);
-    container.labels.insert(LABEL.to_owned(), origin.spec.name.clone());
+    container.labels.insert(ONE_OFF_LABEL.to_owned(), origin.spec.name.clone());
     // The node with the data may have room for the service's reservation only once.
     container.reservations = Resources::default();
     container.placement_constraints.extend_from_slice(&overrides.placement_constraints);

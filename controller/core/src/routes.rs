@@ -77,9 +77,6 @@ impl State {
 
     /// Refuses to a user who may change only some services a host that overlaps with one of any other service. A route
     /// that the service has already may stay.
-    ///
-    /// # Errors
-    /// The first such host.
     pub fn check_hosts(&self, user: &User, spec: &ServiceSpec) -> Result<(), crate::Refusal> {
         let before = self.service_by_name(&spec.name).map_or(&[][..], |service| &service.spec.routes);
         for route in spec.routes.iter().filter(|route| !before.contains(route)) {

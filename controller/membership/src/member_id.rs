@@ -34,9 +34,6 @@ fn path(data_dir: &Path) -> PathBuf {
 
 impl MemberId {
     /// What the directory says; none when it says nothing.
-    ///
-    /// # Errors
-    /// When the file cannot be read or makes no sense.
     pub fn load(data_dir: &Path) -> Result<Option<Self>, MemberIdError> {
         let path = path(data_dir);
         let read = read_if_there(&path).and_then(|text| {
@@ -46,9 +43,6 @@ impl MemberId {
     }
 
     /// Writes it, durably.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
     pub fn save(&self, data_dir: &Path) -> Result<(), MemberIdError> {
         let path = path(data_dir);
         let write = || write_private(&path, &serde_json::to_vec(self)?);

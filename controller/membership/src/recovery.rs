@@ -151,9 +151,6 @@ pub async fn recover(data_dir: &Path, unlock_key_file: Option<&Path>) -> Result<
 }
 
 /// Fills an empty data directory from a backup.
-///
-/// # Errors
-/// When the directory is not empty, or the backup cannot be opened.
 pub fn restore(data_dir: &Path, file: &Path, passphrase: &str) -> Result<Recovered, RecoveryError> {
     check_empty(data_dir)?;
     let unreadable = |source| RecoveryError::File { path: file.to_owned(), source };

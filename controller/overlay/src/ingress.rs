@@ -6,9 +6,6 @@ use controller_consensus::store::{ProposeError, Store};
 use controller_core::{Command, INGRESS, NetworkPools, NetworkSpec};
 
 /// Makes the network that everything is on that names none, in a cluster that never had it.
-///
-/// # Errors
-/// When the pool has no room for it, or the change cannot be made.
 pub async fn ensure_ingress(
     store: &Store,
     ids: &SharedIds,

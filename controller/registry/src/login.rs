@@ -16,9 +16,6 @@ fn purpose(service: &ServiceId, registry: &str) -> String {
 }
 
 /// Takes credentials that came with a specification. Those that are empty mean: forget what is kept.
-///
-/// # Errors
-/// When they are for another registry than the image's, or too long.
 pub fn seal(
     ca: &Ca,
     service: &ServiceId,

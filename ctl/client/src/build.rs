@@ -65,9 +65,6 @@ pub struct Answer {
 }
 
 /// Runs a build on the client's host, or on a node if the request says so.
-///
-/// # Errors
-/// When the request is invalid, the builder cannot be reached, or the build fails.
 pub async fn run(client: &Client, request: &Request) -> Result<Outcome, CommandError> {
     let (solve, mut offers) = solve::prepare(request)?;
     // The session's tasks may drop the offers only after the process has begun to exit, which would leave this behind.

@@ -110,9 +110,6 @@ impl Config {
     }
 
     /// Reads the file; a missing one is an empty one.
-    ///
-    /// # Errors
-    /// When it is there and can't be read or parsed.
     pub fn load(path: &Path) -> Result<Self, CommandError> {
         let bytes = match std::fs::read(path) {
             Ok(bytes) => bytes,
@@ -135,9 +132,6 @@ impl Config {
     }
 
     /// Writes the file, readable by its owner only, whole or not at all.
-    ///
-    /// # Errors
-    /// When the directory can't be made or the file can't be written.
     pub fn save(&self, path: &Path) -> Result<(), CommandError> {
         let write = || -> std::io::Result<()> {
             if let Some(parent) = path.parent() {
@@ -160,9 +154,6 @@ impl Config {
     }
 
     /// The context `name`, or the current one.
-    ///
-    /// # Errors
-    /// When there is none, with the way to get one.
     pub fn select(&self, name: Option<&str>) -> Result<&Context, CommandError> {
         if let Some(path) = &self.withheld {
             let text = format!("cannot read the context file {}: permission denied", path.display());
@@ -194,9 +185,6 @@ impl Config {
 
     /// The socket of this host's agent: the one of the context `name` or of the current context; without any
     /// context that of an agent which runs by itself, the user's rootless one first.
-    ///
-    /// # Errors
-    /// When the context is not there, or is that of a cluster without an agent on this host.
     pub fn agent(&self, name: Option<&str>) -> Result<PathBuf, CommandError> {
         if name.is_none() && self.current.is_empty() {
             // By its lock file, which stays: while the user's own agent is down, commands must not reach the host's.

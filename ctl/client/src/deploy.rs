@@ -82,9 +82,6 @@ pub async fn plan(client: &Client, project: &Project, options: Options) -> Resul
 }
 
 /// Plans the return to an earlier revision; without a number, to the one that was deployed before the current one.
-///
-/// # Errors
-/// When there is no such stack or revision.
 pub async fn plan_rollback(
     client: &Client,
     stack: &str,
@@ -96,9 +93,6 @@ pub async fn plan_rollback(
 }
 
 /// Stops the deploy that is in progress, and starts to roll it back.
-///
-/// # Errors
-/// When there is no such stack, or no deploy in progress.
 pub async fn cancel(client: &Client, stack: &str) -> Result<Rollout, CommandError> {
     let mut stacks = client.target.stacks().await?;
     let cancelled = stacks.cancel_deploy(CancelDeployRequest { stack: stack.to_owned() }).await?;
@@ -106,9 +100,6 @@ pub async fn cancel(client: &Client, stack: &str) -> Result<Rollout, CommandErro
 }
 
 /// Starts to remove a stack. Its volumes stay.
-///
-/// # Errors
-/// When there is no such stack.
 pub async fn remove(client: &Client, stack: &str) -> Result<Rollout, CommandError> {
     let mut stacks = client.target.stacks().await?;
     let change =
@@ -118,9 +109,6 @@ pub async fn remove(client: &Client, stack: &str) -> Result<Rollout, CommandErro
 }
 
 /// The deploy of a stack that is in progress, if there is one.
-///
-/// # Errors
-/// When the controllers cannot be reached.
 pub async fn in_progress(client: &Client, stack: &str) -> Result<Option<Rollout>, CommandError> {
     let mut stacks = client.target.stacks().await?;
     let all = stacks.list_stacks(proto::v1::ListStacksRequest::default()).await?.into_inner().stacks;
@@ -168,9 +156,6 @@ impl Plan {
     }
 
     /// Sends the images that the cluster lacks, and starts the change.
-    ///
-    /// # Errors
-    /// When no node takes an image, or somebody has changed the stack since it was planned.
     pub async fn apply(mut self, client: &Client) -> Result<Rollout, CommandError> {
         if let Some(images) = &mut self.images {
             Box::pin(images.send(client)).await?;

@@ -29,9 +29,6 @@ impl ClusterEvents {
     }
 
     /// The next events, the oldest first; `None` at the end that the request asks for.
-    ///
-    /// # Errors
-    /// When the request is refused, or no controller answers.
     pub async fn next_batch(&mut self) -> Result<Option<Vec<ClusterEvent>>, CommandError> {
         // Not the time of the last message: a quiet cluster sends none for hours.
         let mut lost_at = None;

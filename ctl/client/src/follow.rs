@@ -4,9 +4,9 @@
 mod last_log_lines;
 mod logs;
 mod reconnect;
-pub(crate) mod service;
+pub mod service;
 
 pub use self::last_log_lines::last_log_lines;
 pub use self::logs::logs;
 pub use self::reconnect::{connection_lost, retry_watch, watch_ended};
-pub use self::service::{Change, convergence, is_job};
+pub use self::service::{Change, convergence};

@@ -34,8 +34,9 @@ pub mod service;
 pub mod ship;
 pub mod ssh;
 mod target;
-pub mod view;
 pub mod watch;
+
+pub use views as view;
 
 pub use client::{Client, Frontend};
 pub use event::{Event, Progress, StoredCopy};

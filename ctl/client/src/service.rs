@@ -43,9 +43,6 @@ pub fn awaits_promotion(service: &Service) -> bool {
 ///
 /// The controllers raise a service's version too, as when its rolling update completes. That is no conflict, so the
 /// request is repeated for as long as the spec is the one that was read.
-///
-/// # Errors
-/// When the update is refused, or the spec has changed since it was read.
 pub async fn update(
     control: &mut Control,
     read: &Service,
@@ -74,9 +71,6 @@ pub async fn update(
 }
 
 /// Sets the number of replicas; reads again when someone else wrote in between.
-///
-/// # Errors
-/// When there is no such service, or the change is refused.
 pub async fn scale(control: &mut Control, name: &str, replicas: u32) -> Result<Change, CommandError> {
     let mut last = None;
     for _ in 0..MAX_ATTEMPTS {

@@ -38,9 +38,6 @@ pub(crate) async fn is_in_cluster(target: &Target, reference: &str) -> Result<bo
 
 /// Removes all versions of a distributed image from the nodes that are ready. What stays is a warning; the reference of
 /// a registry's image is ignored.
-///
-/// # Errors
-/// When the nodes cannot be listed.
 pub async fn forget(client: &Client, reference: &str) -> Result<(), CommandError> {
     if reference.starts_with(PREFIX) {
         let repository = reference.split('@').next().unwrap_or(reference);
@@ -62,9 +59,6 @@ pub struct Withdrawn {
 
 /// Removes a distributed image from all nodes that are ready; without a digest, all its versions. Containers that use
 /// it get `timeout` to stop.
-///
-/// # Errors
-/// When the nodes cannot be listed.
 pub async fn withdraw(
     target: &Target,
     image: &str,

@@ -188,7 +188,7 @@ pub async fn line(output: &mut BufReader<impl AsyncRead + Unpin>) -> Option<Stri
 }
 
 fn printable(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).trim().chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
+    safe_text::printable(String::from_utf8_lossy(bytes).trim())
 }
 
 async fn last_of(mut errors: ChildStderr) -> Vec<u8> {

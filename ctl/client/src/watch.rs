@@ -61,9 +61,6 @@ struct Synced {
 
 /// Applies the project's watch rules to its deployed stack until the future is dropped. `redeploy` is called to build
 /// and deploy the project again. An action that fails is a warning.
-///
-/// # Errors
-/// When a rule is invalid, there is none, or a path cannot be watched.
 pub async fn run(
     client: &Client,
     project: &Project,

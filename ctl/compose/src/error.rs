@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use safe_text::escaped;
+
 /// A line of a file. Shown as `compose.yaml:12`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
@@ -31,27 +33,15 @@ pub struct Error(String);
 
 impl Error {
     pub(crate) fn new(message: impl AsRef<str>) -> Self {
-        Self(printable(message.as_ref()))
+        Self(escaped(message.as_ref()))
     }
-}
-
-/// Escapes control characters, so that text from a file cannot steer a terminal.
-pub(crate) fn printable(text: &str) -> String {
-    let mut shown = String::new();
-    for letter in text.chars() {
-        match letter.is_control() {
-            true => shown.extend(letter.escape_default()),
-            false => shown.push(letter),
-        }
-    }
-    shown
 }
 
 /// `a, b, c and 4 more`, without repetitions and with control characters escaped.
 pub fn short_list<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
     const MAX_SHOWN: usize = 3;
     let mut seen = std::collections::BTreeSet::new();
-    let names = names.into_iter().map(|name| printable(name.as_ref()));
+    let names = names.into_iter().map(|name| escaped(name.as_ref()));
     let names: Vec<String> = names.filter(|name| seen.insert(name.clone())).collect();
     match names.split_at_checked(MAX_SHOWN) {
         Some((shown, rest)) if rest.len() > 1 => format!("{} and {} more", shown.join(", "), rest.len()),

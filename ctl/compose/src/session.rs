@@ -6,7 +6,9 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
-use crate::error::{Error, Position, printable};
+use safe_text::escaped;
+
+use crate::error::{Error, Position};
 
 /// The largest file that is read.
 const MAX_FILE_BYTES: u64 = 4 << 20;
@@ -69,7 +71,7 @@ impl Session {
             };
             warnings.insert((first.clone(), text));
         }
-        warnings.iter().map(|(at, text)| printable(&format!("{at}: {text}"))).collect()
+        warnings.iter().map(|(at, text)| escaped(&format!("{at}: {text}"))).collect()
     }
 
     /// Reads a text file, and returns it with the position of its first line. `named_at` is what refers to it.
@@ -112,9 +114,6 @@ pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// UTF-8, or UTF-16 with a byte order mark as PowerShell writes it; lines end with `\n` afterwards.
-///
-/// # Errors
-/// When the bytes are not text in either encoding.
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();

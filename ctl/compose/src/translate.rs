@@ -20,12 +20,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-pub use container_spec::task::STACK_LABEL;
 use proto::v1::{FileKind, StackSpec};
+use safe_text::escaped;
 
 use crate::Project;
-use crate::error::{Error, Position, printable, short_list};
+use crate::error::{Error, Position, short_list};
 use keys::{Keys, Report};
+
+pub use container_spec::task::STACK_LABEL;
 
 /// The label of an anonymous volume that has got a name because `volumes_from` shares it.
 pub const SHARED_VOLUME_LABEL: &str = "roadstead.volumes-from";
@@ -97,7 +99,7 @@ pub struct Finding {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&printable(&format!("{}: {}: {}", self.position, self.key, self.message)))
+        f.write_str(&escaped(&format!("{}: {}: {}", self.position, self.key, self.message)))
     }
 }
 

@@ -13,9 +13,10 @@ use std::path::Path;
 
 use buildkit::mode;
 use pax::{Entry, EntryType, Writer};
+use safe_text::printable_path;
 
 use self::system::xattrs;
-use super::{Copied, bytes_of, printable};
+use super::{Copied, bytes_of};
 use crate::platform::{self, Attributes};
 
 const CHARACTER_DEVICE: u32 = 0o020_000;
@@ -83,7 +84,7 @@ impl<W: Write> Packer<W> {
             CHARACTER_DEVICE => EntryType::Char,
             BLOCK_DEVICE => EntryType::Block,
             _ => {
-                self.copied.note(format!("{} is a socket: skipped", printable(&name)));
+                self.copied.note(format!("{} is a socket: skipped", printable_path(&name)));
                 return Ok(());
             }
         };
@@ -104,7 +105,7 @@ impl<W: Write> Packer<W> {
         let xattrs = xattrs(path);
         let entry = Entry { size: opened.len(), xattrs: &xattrs, ..entry(path, name, metadata) };
         if !self.writer.file(&entry, &file, system::blocks(&opened))? {
-            self.copied.note(format!("{} became shorter while it was copied", printable(name)));
+            self.copied.note(format!("{} became shorter while it was copied", printable_path(name)));
         }
         self.copied.entries += 1;
         self.copied.bytes += entry.size;

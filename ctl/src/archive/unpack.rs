@@ -13,9 +13,10 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use pax::Timespec;
+use safe_text::printable_path;
 use tar::{Entry, EntryType};
 
-use super::{Copied, holes, printable};
+use super::{Copied, holes};
 
 /// Runs of zeros of this length become holes.
 const HOLE: usize = 4096;
@@ -50,9 +51,6 @@ pub struct Unpacker {
 
 impl Unpacker {
     /// Unpacks into `directory`, which must exist, what the archive calls `<anything>/…` as `name/…`.
-    ///
-    /// # Errors
-    /// When the directory cannot be opened.
     pub fn new(directory: &Path, name: &[u8], keep: Keep) -> io::Result<Self> {
         if cfg!(windows) && keep == Keep::Owners {
             return Err(io::Error::other("files on Windows cannot keep their owners; leave out --archive"));
@@ -89,9 +87,9 @@ impl Unpacker {
             }
             let real_size = holes.map(|(_, size)| size);
             let size = real_size.unwrap_or(entry.size());
-            self.check_case(&path)
-                .and_then(|()| self.entry(&path, &mut entry, real_size))
-                .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", printable(&path))))?;
+            self.check_case(&path).and_then(|()| self.entry(&path, &mut entry, real_size)).map_err(
+                |error| io::Error::new(error.kind(), format!("{}: {error}", printable_path(&path))),
+            )?;
             self.copied.entries += 1;
             self.copied.bytes += size;
         }
@@ -111,7 +109,7 @@ impl Unpacker {
             if part == b".." || part.contains(&0) {
                 return Err(io::Error::other(format!(
                     "the archive contains the unsafe path {}",
-                    printable(given)
+                    printable_path(given)
                 )));
             }
             if !path.is_empty() {
@@ -143,7 +141,7 @@ impl Unpacker {
             EntryType::Fifo => "is a named pipe".to_owned(),
             other => format!("has the unknown type {other:?}"),
         };
-        self.copied.note(format!("{} {what}: skipped", printable(path)));
+        self.copied.note(format!("{} {what}: skipped", printable_path(path)));
     }
 }
 

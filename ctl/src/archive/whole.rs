@@ -30,9 +30,6 @@ enum Called {
 
 impl Whole {
     /// Begins a file of this name in a directory.
-    ///
-    /// # Errors
-    /// When a directory is there, or nothing can be written.
     pub fn begin(directory: BorrowedFd<'_>, name: &[u8], mode: Mode) -> io::Result<Self> {
         let found = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW);
         if found.is_ok_and(|found| FileType::from_raw_mode(found.st_mode) == FileType::Directory) {

@@ -105,9 +105,6 @@ impl Row for SilenceRow {
 type Client = AlertsClient;
 
 /// Performs the command.
-///
-/// # Errors
-/// When the controller can't be asked, or refuses.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let mut client = Client::new(super::controller(global).await?);
     let format = global.output;

@@ -57,9 +57,6 @@ impl Row for AuditRow {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the controller can't be asked, or refuses.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let Command::Ls { user, limit } = command;
     let mut client = UsersClient::new(super::controller(global).await?);

@@ -68,9 +68,6 @@ pub struct PasswordArgs {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// Whatever it says to the user.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Enable(args) => Box::pin(enable(global, args)).await?,

@@ -97,9 +97,6 @@ impl From<CachedBuildStep> for StepRow {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the agent can't be asked.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let client = async || super::host(global).await.map(BuildsClient::new);
     let steps = match command {

@@ -194,9 +194,6 @@ struct Token {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the controller can't be asked.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Init(args) => membership::init(global, args).await?,

@@ -17,9 +17,6 @@ pub struct Args {
 }
 
 /// Prints the script.
-///
-/// # Errors
-/// When there is none.
 pub fn run(args: &Args) -> Result<ExitCode, CommandError> {
     let script = script(&args.shell.to_string()).map_err(|error| {
         CommandError::internal(format!("cannot generate a completion script for {}: {error}", args.shell))
@@ -33,9 +30,6 @@ pub fn run(args: &Args) -> Result<ExitCode, CommandError> {
 pub(crate) const VARIABLE: &str = "ROADSTEAD_COMPLETE";
 
 /// The script that makes a shell ask.
-///
-/// # Errors
-/// When there is none for this shell.
 pub(crate) fn script(shell: &str) -> std::io::Result<Vec<u8>> {
     let mut script = Vec::new();
     match Shells::builtins().completer(shell) {

@@ -129,9 +129,6 @@ impl Command {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// Whatever it says to the user.
 pub async fn run(global: &Global, mut command: Command) -> Result<ExitCode, CommandError> {
     let located = match command.container() {
         Some(name) => Some(locate::task(global, name).await?),
@@ -175,9 +172,6 @@ pub async fn run(global: &Global, mut command: Command) -> Result<ExitCode, Comm
 }
 
 /// All about one container, or about the container of one task.
-///
-/// # Errors
-/// When there is none of this name.
 pub(super) async fn inspect_one(
     global: &Global,
     name: &str,
@@ -189,9 +183,6 @@ pub(super) async fn inspect_one(
 }
 
 /// Shows what happens on a host, to whatever.
-///
-/// # Errors
-/// Whatever it says to the user.
 pub async fn all_events(global: &Global, args: EventsArgs) -> Result<ExitCode, CommandError> {
     events::run(global, args, None).await
 }

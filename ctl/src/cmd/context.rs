@@ -231,9 +231,6 @@ struct Details<'c> {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the context file cannot be read or written, or a name or file is not there.
 #[expect(
     clippy::too_many_lines,
     reason = "one short arm for each command, between loading and saving the file"

@@ -91,9 +91,6 @@ impl Row for ControllerRow {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the controller can't be asked, or refuses.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let mut controllers = super::controllers(global).await?;
     let standing = |which: Which, standing: &str| SetControllerStandingRequest {

@@ -36,9 +36,6 @@ pub struct Args {
 }
 
 /// Serves the dashboard, or prints a link.
-///
-/// # Errors
-/// When neither a cluster nor an agent answers, or the port is taken.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.link {
         return team_link(global, args.user.unwrap_or_default()).await;

@@ -55,9 +55,6 @@ impl Args {
 }
 
 /// Prints events until the end that was asked for, or until Ctrl-C.
-///
-/// # Errors
-/// When nobody answers, or a filter makes no sense.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if !args.cluster {
         return container::all_events(global, args.common).await.map_err(|error| match error.is_no_agent() {

@@ -68,9 +68,6 @@ pub enum Command {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the agent can't be asked or what it says.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Build(args) => build::run(global, args.0).await,
@@ -91,9 +88,6 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
 }
 
 /// All about one image.
-///
-/// # Errors
-/// When there is none of this name.
 pub(super) async fn inspect_one(global: &Global, name: &str) -> Result<serde_json::Value, CommandError> {
     inspect::one(&mut images(global).await?, name.to_owned(), String::new()).await
 }

@@ -119,9 +119,6 @@ struct Cluster {
 }
 
 /// Prints what the agent says of its host, and what a controller says of the cluster if one answers.
-///
-/// # Errors
-/// When the agent can't be asked.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = super::agent(global).await?;
     let answer = agent.get_info(GetInfoRequest {}).await?.into_inner();

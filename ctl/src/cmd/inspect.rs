@@ -40,9 +40,6 @@ enum Sort {
 const ORDER: [Sort; 4] = [Sort::Container, Sort::Image, Sort::Network, Sort::Volume];
 
 /// Prints an array with an object for each name that is there.
-///
-/// # Errors
-/// When the agent can't be asked, or nothing is called so.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut found = Vec::new();
     let mut failures = Failures::default();

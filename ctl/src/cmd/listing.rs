@@ -44,9 +44,6 @@ pub(super) trait Listed {
 
 impl Listing {
     /// Prints those that are asked for.
-    ///
-    /// # Errors
-    /// When a filter or template makes no sense.
     pub(super) fn print<T: Listed>(
         &self,
         global: &Global,
@@ -70,9 +67,6 @@ impl Listing {
 }
 
 /// Prints rows as `--format` says, else as `--output`.
-///
-/// # Errors
-/// When the template asks for what there is not.
 pub(super) fn print<R: Named>(
     format: Option<&Shape>,
     otherwise: Format,

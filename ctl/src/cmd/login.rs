@@ -39,9 +39,6 @@ pub struct LogoutArgs {
 }
 
 /// Asks the registry, then keeps the credentials.
-///
-/// # Errors
-/// When the registry does not take them, or they cannot be kept.
 pub async fn login(global: &Global, args: LoginArgs) -> Result<ExitCode, CommandError> {
     let registry = registry(args.registry.as_deref().unwrap_or_default())?;
     let username = match args.username {
@@ -82,9 +79,6 @@ pub async fn login(global: &Global, args: LoginArgs) -> Result<ExitCode, Command
 }
 
 /// Forgets credentials.
-///
-/// # Errors
-/// When they cannot be taken away from where they are.
 pub async fn logout(args: LogoutArgs) -> Result<ExitCode, CommandError> {
     let registry = registry(args.registry.as_deref().unwrap_or_default())?;
     let known = DockerConfig::load()?.erase(&registry).await?;

@@ -39,9 +39,6 @@ pub enum Command {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// Whatever it says to the user.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Create(args) => create::run(global, args.0).await,
@@ -55,9 +52,6 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
 }
 
 /// All about one network.
-///
-/// # Errors
-/// When there is none of this name.
 pub(super) async fn inspect_one(global: &Global, name: &str) -> Result<serde_json::Value, CommandError> {
     let row = NetworkRow::new(&cluster::get(global, name).await?, true);
     Ok(serde_json::to_value(row).unwrap_or_default())

@@ -55,9 +55,6 @@ pub struct PsArgs {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the controller can't be asked, or refuses.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Add(args) => Box::pin(add::run(global, args)).await,

@@ -60,9 +60,6 @@ pub enum Command {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the controllers cannot be reached, or refuse.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let client = &mut super::Target::from(global).registry().await?;
     let format = global.output;

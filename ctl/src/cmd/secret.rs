@@ -99,9 +99,6 @@ pub(crate) fn for_configs(command: clap::Command) -> clap::Command {
 type Client = SecretsClient;
 
 /// Performs the command.
-///
-/// # Errors
-/// When the controller can't be asked, or refuses.
 pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<ExitCode, CommandError> {
     let mut client = Client::new(super::controller(global).await?).max_decoding_message_size(64 << 20);
     let number = kind.into();

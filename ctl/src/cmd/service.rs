@@ -77,9 +77,6 @@ pub enum Command {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// Whatever it says to the user.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Create(args) => create::run(global, *args).await,

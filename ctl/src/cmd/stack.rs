@@ -54,9 +54,6 @@ pub enum Command {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// Whatever it says to the user.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Backup(args) => Box::pin(backup::run(global, args)).await,

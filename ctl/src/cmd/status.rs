@@ -25,9 +25,6 @@ pub struct Args {
 }
 
 /// Prints the status. The exit code tells the severity of the worst finding.
-///
-/// # Errors
-/// When no controller answers.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let status = Target::from(global).status().await?.get_status(GetStatusRequest {}).await?.into_inner();
     match global.output {

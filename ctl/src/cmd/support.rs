@@ -49,9 +49,6 @@ enum Content {
 type Parts = BTreeMap<String, Result<Content, CommandError>>;
 
 /// Writes the archive, and says what is missing from it.
-///
-/// # Errors
-/// When there is nothing at all to collect, or the file cannot be written.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let target = Target::from(global);
     let name = format!("roadstead-support-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"));

@@ -108,9 +108,6 @@ impl Row for RuleRow {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When a file cannot be read, or the controllers cannot be reached or refuse.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let mut client = super::Target::from(global).trust().await?;
     let rule = |Restricted { scope: Scope { scope }, warn }, action: Action, signers| {

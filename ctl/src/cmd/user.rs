@@ -147,9 +147,6 @@ impl Row for UserRow {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// When the controller can't be asked or refuses, or a file can't be written.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let mut client = UsersClient::new(super::controller(global).await?);
     match command {

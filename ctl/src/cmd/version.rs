@@ -35,9 +35,6 @@ impl Row for ProgramRow {
 }
 
 /// Prints the versions of those that answer: a host may be in no cluster, and a cluster be driven from no host of it.
-///
-/// # Errors
-/// When nobody answers.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let own = env!("CARGO_PKG_VERSION").to_owned();
     let (agent, controller) = tokio::join!(of_agent(global), of_controller(global));

@@ -79,9 +79,6 @@ pub enum Command {
 }
 
 /// Performs the command.
-///
-/// # Errors
-/// Whatever it says to the user.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Create(args) => create::run(global, args.0).await,
@@ -109,9 +106,6 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
 }
 
 /// All about one volume.
-///
-/// # Errors
-/// When there is none of this name.
 pub(super) async fn inspect_one(global: &Global, name: &str) -> Result<serde_json::Value, CommandError> {
     let request = GetVolumeRequest { name: name.to_owned() };
     let found = volumes(global).await?.get_volume(request).await?.into_inner().volume.unwrap_or_default();

@@ -19,9 +19,6 @@ pub trait OutputFlag: Args {
     const HELP: &str;
 
     /// Takes one value that is no output format.
-    ///
-    /// # Errors
-    /// What is wrong with the value.
     fn set_output(&mut self, value: &OsStr) -> Result<(), String>;
 }
 

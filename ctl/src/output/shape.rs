@@ -21,9 +21,6 @@ pub enum Shape {
 }
 
 /// Reads `table`, `json`, `TEMPLATE` or `table TEMPLATE`.
-///
-/// # Errors
-/// What in the template makes no sense.
 pub fn shape(text: &str) -> Result<Shape, String> {
     match text {
         "table" => return Ok(Shape::Plain(Format::Table)),
@@ -42,9 +39,6 @@ pub fn shape(text: &str) -> Result<Shape, String> {
 }
 
 /// Prints a list; nothing when it is empty and made by a template.
-///
-/// # Errors
-/// When the template asks for what there is not.
 pub fn print<R: Named>(shape: &Shape, rows: &[R]) -> Result<(), CommandError> {
     let text = shape.list(rows)?;
     if !text.is_empty() {
@@ -54,9 +48,6 @@ pub fn print<R: Named>(shape: &Shape, rows: &[R]) -> Result<(), CommandError> {
 }
 
 /// Prints whole objects: as JSON, or a line for each by a template.
-///
-/// # Errors
-/// When the template asks for what there is not.
 pub fn documents<T: Serialize>(format: Option<&Shape>, objects: &[T]) -> Result<(), CommandError> {
     let Some(Shape::Lines(template) | Shape::Columns(template)) = format else {
         super::json(&objects);
@@ -69,18 +60,12 @@ pub fn documents<T: Serialize>(format: Option<&Shape>, objects: &[T]) -> Result<
 }
 
 /// Fills the template with a value.
-///
-/// # Errors
-/// When it asks for what there is not.
 pub fn filled(template: &Template, value: &Value) -> Result<String, CommandError> {
     template.render(value).map_err(|reason| CommandError::new(Kind::Usage, format!("--format: {reason}")))
 }
 
 impl Shape {
     /// A list of objects, without a line feed at its end.
-    ///
-    /// # Errors
-    /// When a template asks for what there is not.
     pub fn list<R: Named>(&self, rows: &[R]) -> Result<String, CommandError> {
         let of =
             |row: &R| row.fields().into_iter().map(|(name, _, value)| (name.to_owned(), value)).collect();

@@ -17,9 +17,6 @@ pub struct RawMode {
 
 impl RawMode {
     /// Switches to raw mode.
-    ///
-    /// # Errors
-    /// When standard input is no terminal.
     pub fn enter() -> std::io::Result<Self> {
         let before = termios::tcgetattr(std::io::stdin())?;
         let mut raw = before.clone();

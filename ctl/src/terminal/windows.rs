@@ -29,9 +29,6 @@ fn input() -> std::io::Result<ConsoleMode> {
 
 impl RawMode {
     /// Switches to raw mode.
-    ///
-    /// # Errors
-    /// When there is no console.
     pub fn enter() -> std::io::Result<Self> {
         let output = ConsoleMode::new()?;
         let raw = Self { input_before: input()?.mode()?, output_before: output.mode()? };

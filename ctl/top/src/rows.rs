@@ -156,7 +156,7 @@ fn service(cluster: &Snapshot, service: &v1::Service) -> Row {
         fields(&ServiceRow::from(service), ["Name", "Replicas", "Image", "Ports"]);
     let finding = worst_finding(cluster, "service", &name);
     let update = service.update_status.as_ref().map_or("", view::update_state);
-    let is_job = ctl_client::follow::is_job(service);
+    let is_job = view::is_job(service);
     let (health, status) = match &finding {
         Some(finding) => (finding.severity().into(), finding.check.as_str()),
         None if view::last_run_error(service).is_some() => (Health::Warning, "job-failed"),

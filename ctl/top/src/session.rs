@@ -39,9 +39,6 @@ pub struct Options {
 }
 
 /// Shows the cluster until the user quits. Dropping the future restores the terminal too.
-///
-/// # Errors
-/// When the cluster cannot be read at the start, or the terminal fails.
 pub async fn run(options: Options) -> Result<(), CommandError> {
     let target = Target { context: Some(options.context.clone()), ..Target::default() };
     let cluster = feed::Reader::connect(&target).await?.snapshot().await?;

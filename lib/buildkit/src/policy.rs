@@ -47,9 +47,6 @@ pub struct Reason {
 }
 
 /// `None` if the client has to know more about the source.
-///
-/// # Errors
-/// When the client has left, or cannot evaluate its policy.
 pub async fn ask(session: Channel, question: Question) -> Result<Option<Decision>, Status> {
     let path =
         PathAndQuery::from_static("/moby.buildkit.v1.sourcepolicy.policysession.PolicyVerifier/CheckPolicy");

@@ -90,9 +90,6 @@ pub type Open = Box<dyn Fn(&str) -> io::Result<std::fs::File> + Send>;
 
 /// The sender's side of a transfer. `files` is sorted, each directory before its content. `requests` is a future because
 /// a receiver that is a gRPC server sends its headers only after it has seen the list.
-///
-/// # Errors
-/// When a file cannot be read, or the receiver fails or leaves.
 pub async fn send(
     files: Vec<Stat>,
     open: Open,

@@ -36,9 +36,6 @@ pub fn default_path() -> Option<PathBuf> {
 
 impl DockerConfig {
     /// Reads the file, blocking. A missing file counts as empty.
-    ///
-    /// # Errors
-    /// When it cannot be read or is not a JSON object.
     pub fn load(path: &Path, interaction: Interaction) -> Result<Self, Error> {
         // If the path is a symbolic link, saving must replace its target and not the link.
         let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
@@ -54,9 +51,6 @@ impl DockerConfig {
     }
 
     /// The login for a registry: its credential helper's, or else the file's.
-    ///
-    /// # Errors
-    /// When the helper fails.
     pub async fn find(&self, registry: &str) -> Result<Option<Login>, Error> {
         if let Some(helper) = self.helper(registry)?
             && let Some(login) = helper.get(auths::key(registry)).await?
@@ -67,9 +61,6 @@ impl DockerConfig {
     }
 
     /// Stores a login with the registry's credential helper, or in the file if it has none.
-    ///
-    /// # Errors
-    /// When the helper fails or the file cannot be written. The file is unchanged then.
     pub async fn store(mut self, registry: &str, login: &Login) -> Result<Storage, Error> {
         let key = auths::key(registry);
         let (entry, storage) = match self.helper(registry)? {
@@ -89,9 +80,6 @@ impl DockerConfig {
     }
 
     /// Erases the login for a registry, and returns whether there was one.
-    ///
-    /// # Errors
-    /// When the helper fails or the file cannot be written.
     pub async fn erase(mut self, registry: &str) -> Result<bool, Error> {
         let key = auths::key(registry);
         let mut existed = false;

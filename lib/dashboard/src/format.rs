@@ -4,10 +4,6 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-pub(crate) fn now_ms() -> u64 {
-    jiff::Timestamp::now().as_millisecond().unsigned_abs()
-}
-
 /// RFC 3339 in UTC, which `--since` and `--until` take.
 pub(crate) fn timestamp(ms: u64) -> String {
     let time = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
@@ -69,7 +65,7 @@ pub(crate) fn variant(name: &str, prefix: &str) -> String {
 }
 
 pub(crate) fn short_id(id: &str) -> String {
-    id.trim_start_matches("sha256:").chars().take(12).collect()
+    views::short(id.trim_start_matches("sha256:"))
 }
 
 /// An image as people write it, with a short digest.

@@ -75,7 +75,7 @@ impl View {
         };
         let caller = ClusterStatusClient::new(cluster.clone()).get_caller(v1::GetCallerRequest {}).await;
         let user = caller.ok().and_then(|caller| caller.into_inner().user);
-        let now_ms = status.as_ref().map_or_else(|_| format::now_ms(), |status| status.now_ms);
+        let now_ms = status.as_ref().map_or_else(|_| wall_clock::now_ms(), |status| status.now_ms);
         Self { connection, url, cluster, status, user, now_ms, samples }
     }
 

@@ -1,9 +1,11 @@
-//! Room on a disk: how much there is, and a reserve for programs that have to go on when there is none.
+//! Room on a disk: how much there is, and a reserve for programs that have to go on when there is none. Also durable writes.
 //!
 //! A full disk is emptied by commands, and these need room themselves: for a record, or an entry of a log. So agent and
 //! controller keep some files of nothing, and remove one whenever they are about to write and find the disk full.
 
 #![forbid(unsafe_code)]
+
+mod durable;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -14,6 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
 use rustix::io::Errno;
 use tracing::{debug, warn};
+
+pub use self::durable::{replace_file, replace_file_via};
 
 /// Size of one file of the reserve. Whoever filled the disk may take what is left of it a moment later.
 const PIECE: u64 = 4 << 20;

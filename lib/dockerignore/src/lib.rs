@@ -31,17 +31,11 @@ enum Token {
 
 impl Patterns {
     /// Of the text of a file: a pattern a line, without comments and empty lines.
-    ///
-    /// # Errors
-    /// The first pattern that is none.
     pub fn parse(text: &str) -> Result<Self, String> {
         Self::new(without_comments(text))
     }
 
     /// Of patterns one by one.
-    ///
-    /// # Errors
-    /// The first one that is none.
     pub fn new(patterns: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, String> {
         let mut all = Vec::new();
         for pattern in patterns {

@@ -89,9 +89,6 @@ impl<W: Write> Writer<W> {
 
     /// Writes a regular file without reading its holes; `blocks` is its `st_blocks`. Returns false if it shrank meanwhile
     /// and was padded with zeros.
-    ///
-    /// # Errors
-    /// When the file cannot be read or the sink cannot be written.
     pub fn file(&mut self, entry: &Entry<'_>, file: &File, blocks: u64) -> io::Result<bool> {
         let extents = extents::of(file, entry.size, blocks);
         let holes = entry.size.saturating_sub(extents.iter().map(|(_, length)| length).sum());
@@ -144,9 +141,6 @@ impl<W: Write> Writer<W> {
     }
 
     /// Ends the archive.
-    ///
-    /// # Errors
-    /// When the sink cannot be written.
     pub fn finish(self) -> io::Result<W> {
         self.builder.into_inner()
     }

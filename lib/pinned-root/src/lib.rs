@@ -20,9 +20,6 @@ use sha2::{Digest, Sha256};
 pub struct WrongRoot;
 
 /// Starts the configuration of a TLS 1.3 client that trusts only the root whose DER form has this SHA-256.
-///
-/// # Errors
-/// When the cryptography provider lacks TLS 1.3.
 pub fn client(hash: [u8; 32]) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Arc::new(PinnedRoot { hash, provider: Arc::clone(&provider) });

@@ -47,9 +47,6 @@ pub struct Verified {
 }
 
 /// Reads a public key in PEM, as `cosign generate-key-pair` writes it.
-///
-/// # Errors
-/// When it is none, or of an unsupported kind.
 pub fn public_key(pem: &str) -> Result<Signer, String> {
     if pem.contains("PRIVATE KEY") {
         return Err("this is a private key; give the public one, usually cosign.pub".to_owned());

@@ -14,7 +14,7 @@
 //!    `ctl/compose/src/translate/`; if Docker has it, a field in `agent/docker/src/create/`; if Swarm has it, in
 //!    `agent/docker/src/swarm/spec/` and `ctl/src/cmd/import/service.rs`.
 //! 5. Its views, which the compiler asks for: `agent/docker/src/container/host_config.rs` for containers and
-//!    `ctl/client/src/view/options.rs` for services. What Swarm's model lacks appears in a label by itself.
+//!    `lib/views/src/options.rs` for services. What Swarm's model lacks appears in a label by itself.
 //! 6. If it gives access to the host: a rule in `controller/api/src/host_access.rs` and in `agent/api/src/reach.rs`.
 //! 7. A row in `tests/cluster/options.rs`, which follows it from each entrance to each view and into the kernel.
 #![forbid(unsafe_code)]

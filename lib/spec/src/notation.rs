@@ -95,9 +95,6 @@ fn scaled(number: &str, unit: u64) -> Option<u64> {
 }
 
 /// Reads a number of cores such as `0.5` into billionths of a core.
-///
-/// # Errors
-/// When it is not a number between 0.001 and 100,000.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range was just checked")]
 pub fn cpus(text: &str) -> Result<u64, String> {
     match text.parse::<f64>() {

@@ -167,9 +167,6 @@ impl Route {
     }
 
     /// Checks a route that is to be served.
-    ///
-    /// # Errors
-    /// The first rule that it breaks.
     pub fn validate(&self) -> Result<(), Invalid> {
         self.check_values()?;
         if self.port.is_none() && self.redirect.is_none() {
@@ -225,9 +222,6 @@ impl Route {
 }
 
 /// Checks the routes of one service.
-///
-/// # Errors
-/// The first rule that one of them breaks.
 pub fn validate_all(routes: &[Route]) -> Result<(), Invalid> {
     if routes.len() > MAX_ROUTES {
         return invalid(format!("a service can have at most {MAX_ROUTES} routes, not {}", routes.len()));

@@ -11,6 +11,11 @@ use crate::limits::Limits;
 use crate::mount::{self, Mount};
 use crate::{Invalid, placeholder};
 
+/// The label of a one-off job's containers. Its value is the service whose settings the job has.
+pub const ONE_OFF_LABEL: &str = "roadstead.one-off";
+/// The label of a one-off job that names the task which may start.
+pub const ONE_OFF_START_LABEL: &str = "roadstead.one-off.start";
+
 /// The most bytes that the archives of one stack have together, compressed. The controllers' log carries them.
 pub const MAX_ARCHIVE_BYTES: usize = 8 << 20;
 

@@ -38,25 +38,16 @@ pub type Find<'f> = &'f dyn Fn(&str, &str) -> Result<String, String>;
 
 impl Template {
     /// Reads the template in a file, whose backslashes are its own.
-    ///
-    /// # Errors
-    /// What in it makes no sense.
     pub fn of_file(text: &str) -> Result<Self, String> {
         Ok(Self { nodes: parse::parse(text)? })
     }
 
     /// A value as the template has it.
-    ///
-    /// # Errors
-    /// What in the template does not fit the value.
     pub fn render(&self, value: &Value) -> Result<String, String> {
         print::print(&self.nodes, value, None)
     }
 
     /// A file: `secret`, `config` and `env` are answered by `find`, and nothing that is missing is passed over.
-    ///
-    /// # Errors
-    /// What in the template does not fit the value, or is not found.
     pub fn fill(&self, value: &Value, find: Find<'_>) -> Result<String, String> {
         print::print(&self.nodes, value, Some(&Filling::new(find)))
     }

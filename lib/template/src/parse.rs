@@ -66,7 +66,7 @@ enum Piece {
 }
 
 /// Reads a template.
-pub(super) fn parse(text: &str) -> Result<Vec<Node>, String> {
+pub(crate) fn parse(text: &str) -> Result<Vec<Node>, String> {
     let mut pieces = pieces(text)?.into_iter();
     let (nodes, end) = block(&mut pieces, 0)?;
     match end {

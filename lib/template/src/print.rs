@@ -15,7 +15,7 @@ const MAX_OUTPUT_BYTES: usize = 16 << 20;
 const MAX_PARTS: u32 = 20_000;
 
 /// How a file is filled in.
-pub(super) struct Filling<'f> {
+pub(crate) struct Filling<'f> {
     find: Find<'f>,
     parts: Cell<u32>,
 }
@@ -59,7 +59,7 @@ struct Scope<'v> {
 }
 
 /// Prints a value; with `filling`, a file.
-pub(super) fn print(nodes: &[Node], value: &Value, filling: Option<&Filling<'_>>) -> Result<String, String> {
+pub(crate) fn print(nodes: &[Node], value: &Value, filling: Option<&Filling<'_>>) -> Result<String, String> {
     let mut out = String::new();
     block(nodes, Scope { dot: value, root: value, variables: Vec::new(), filling }, &mut out)?;
     Ok(out)

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use agent_task::overlap::{self, Writer};
-use controller_core::spec::container;
+use container_spec::task;
 use proto::v1::TaskAssignment;
 
 use super::cluster_volume::{Access, Mark};
@@ -85,7 +85,7 @@ pub(super) fn wait_reason(
 
 impl Container {
     pub(super) fn is_one_off(&self) -> bool {
-        self.task.container.as_ref().is_some_and(|spec| spec.labels.contains_key(container::LABEL))
+        self.task.container.as_ref().is_some_and(|spec| spec.labels.contains_key(task::ONE_OFF_LABEL))
     }
 
     /// Its slot, whatever its service is called. The names of volumes tell stacks apart.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use controller_core::one_off::START_LABEL;
+use container_spec::task::ONE_OFF_START_LABEL;
 use controller_core::{Command, STACK_LABEL, Service, State};
 use proto::v1::TaskAssignment;
 
@@ -21,7 +21,7 @@ impl OneOffs {
     /// A command was committed.
     pub(super) fn applied(&mut self, command: &Command) {
         if let Command::UpdateService { spec, .. } = command {
-            self.asked.extend(spec.labels.get(START_LABEL).cloned());
+            self.asked.extend(spec.labels.get(ONE_OFF_START_LABEL).cloned());
         }
     }
 
@@ -47,7 +47,7 @@ impl OneOffs {
         {
             return Some(format!("{name} has outlived its stack"));
         }
-        let is_started = job.spec.labels.contains_key(START_LABEL);
+        let is_started = job.spec.labels.contains_key(ONE_OFF_START_LABEL);
         let task = state.tasks_of_service(&job.id).find(|task| is_started && !task.state.is_finished())?;
         Some(format!("task {} of {name} was to start, and is still {}", task.id, task.state))
     }

@@ -25,7 +25,7 @@ impl World {
             Call::Look => {
                 process.next_proposal += 1;
                 let id = process.next_proposal;
-                process.reads.insert(id, Reader::Person { person, ask });
+                process.reads.insert(id, Reader::Operator { person, ask });
                 return self.feed(member, RaftInput::Read { id });
             }
             Call::Create(spec) => {
@@ -50,7 +50,7 @@ impl World {
 
     /// An answer sets out, unless the way is cut.
     pub(crate) fn reply(&mut self, member: usize, person: usize, ask: u64, answer: Answer) {
-        if self.network.connects(Place::Member(member), Place::Person(person)) {
+        if self.network.connects(Place::Member(member), Place::Operator(person)) {
             let at = self.now + self.network.delay(&mut self.rng);
             self.queue.put(at, Event::Answer { person, ask, answer });
         }

@@ -156,7 +156,7 @@ impl World {
                 let index = process.applied;
                 let state = Box::new(process.state.clone());
                 match process.reads.remove(&id) {
-                    Some(Reader::Person { person, ask }) => {
+                    Some(Reader::Operator { person, ask }) => {
                         let answer = if served { Answer::State { index, state } } else { Answer::NotLeader };
                         self.reply(member, person, ask, answer);
                     }

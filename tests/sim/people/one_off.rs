@@ -2,8 +2,9 @@
 //!
 //! Anybody may take the next step, and nobody has to: clients are interrupted.
 
+use container_spec::task;
 use controller_core::spec::container;
-use controller_core::{State, TaskState, one_off};
+use controller_core::{State, TaskState};
 use itest::rng::Rng;
 
 use super::Call;
@@ -25,6 +26,6 @@ pub(super) fn wish(rng: &mut Rng, state: &State) -> Option<Call> {
     }
     let task = task.filter(|task| task.state == TaskState::Ready)?;
     let mut spec = job.spec.clone();
-    spec.labels.insert(one_off::START_LABEL.to_owned(), task.id.to_string());
+    spec.labels.insert(task::ONE_OFF_START_LABEL.to_owned(), task.id.to_string());
     Some(Call::Update { id: job.id, version: job.version, spec: Box::new(spec) })
 }

@@ -64,7 +64,7 @@ impl Control for Builder {
         let keep_bytes =
             u64::try_from(request.reserved_space.max(request.max_used_space)).unwrap_or_default();
         let age = u64::try_from(request.keep_duration / 1_000_000).unwrap_or_default();
-        let unused_since_ms = (age > 0).then(|| crate::solve::now_ms().saturating_sub(age));
+        let unused_since_ms = (age > 0).then(|| wall_clock::now_ms().saturating_sub(age));
         let gone = self.prune(CacheFilter { unused_since_ms, keep_bytes }).await.map_err(Error::from)?;
         Ok(stream::iter(gone).map(|(key, step)| Ok(usage(&key, &step))).boxed().into())
     }

@@ -96,9 +96,6 @@ pub(crate) struct Dockerfile {
 }
 
 /// Reads a Dockerfile.
-///
-/// # Errors
-/// The first syntax error.
 pub(crate) fn parse(text: &str) -> Result<Dockerfile, ParseError> {
     if text.len() > MAX_DOCKERFILE_BYTES {
         return Err(ParseError::new(

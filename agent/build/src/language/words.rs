@@ -11,9 +11,6 @@ const MAX_WORD_BYTES: usize = 1 << 20;
 pub(crate) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Expands the variables of one word and removes its quotes.
-///
-/// # Errors
-/// When a quote or a brace is open at the end, or a variable has to be set and is not.
 pub(crate) fn expand(word: &str, escape: char, values: Values<'_>) -> Result<String, String> {
     let mut reader = Reader { letters: word.chars().collect(), at: 0, escape, values };
     let (text, _) = reader.read(None, 0)?;

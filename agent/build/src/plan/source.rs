@@ -17,9 +17,6 @@ pub(crate) fn is_web(address: &str) -> bool {
 }
 
 /// `https://host/name.git?options#reference:directory` or `user@host:name`; `None` for anything else.
-///
-/// # Errors
-/// What is wrong with the options.
 pub(crate) fn git(text: &str, keep_git: bool, checksum: &str) -> Result<Option<SourceOp>, String> {
     let (address, fragment) = text.split_once('#').unwrap_or((text, ""));
     let (url, query) = address.split_once('?').unwrap_or((address, ""));

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use agent_engine::files::{FileKind, LayerWriter, Tree};
+use wall_clock::now_ms;
 
-use super::{Build, now_ms};
+use super::Build;
 use crate::error::Result;
 use crate::select::{hash, split, walk};
 use crate::snapshot::{Layer, Snapshot};

@@ -155,7 +155,7 @@ impl Attempt<'_> {
                 }
             };
             let mut entries = Vec::new();
-            let created_ms = super::now_ms();
+            let created_ms = wall_clock::now_ms();
             for (key, layer) in key::of_outputs(key, &self.step.work).into_iter().zip(layers) {
                 build.staging().remember(&key, &node.name, layer.clone(), created_ms).await?;
                 entries.push(Entry { key, recipe: None, layer, created_ms });

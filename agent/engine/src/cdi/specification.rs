@@ -127,18 +127,12 @@ struct Device {
 
 impl Specification {
     /// Reads JSON.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub(super) fn parse(text: &str) -> Result<Specification, String> {
         let file = serde_json::from_str(text);
         Self::checked(file.map_err(|error| format!("not a valid CDI specification: {error}"))?)
     }
 
     /// Reads YAML.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub(super) fn parse_yaml(text: &str) -> Result<Specification, String> {
         let file = serde_norway::from_str(text);
         Self::checked(file.map_err(|error| format!("not a valid CDI specification: {error}"))?)
@@ -176,9 +170,6 @@ impl Edits {
     }
 
     /// Adds what another one changes.
-    ///
-    /// # Errors
-    /// What of it is not done here.
     pub(super) fn extend(&mut self, more: &Edits) -> Result<(), String> {
         if let Some(hook) = more.hooks.iter().find(|hook| hook.name != HOOK) {
             return Err(format!("the hook {} at {}, and hooks only run at {HOOK}", hook.path, hook.name));

@@ -18,7 +18,7 @@ use crate::EngineError;
 use crate::attestor::Attestor;
 
 /// A process that is to be sent into a container.
-pub(crate) struct Further {
+pub(crate) struct ExecProcess {
     pub(crate) spec: ExecSpec,
     /// What the container was made from.
     pub(crate) container: ContainerSpec,
@@ -40,7 +40,7 @@ impl From<ClientError> for Failed {
 
 impl Execs {
     /// Runs it; answers its process id.
-    pub(crate) async fn admit(&self, entry: &Arc<Entry>, further: Further) -> Result<i32, EngineError> {
+    pub(crate) async fn admit(&self, entry: &Arc<Entry>, further: ExecProcess) -> Result<i32, EngineError> {
         let attestor = Arc::clone(&self.attestor);
         let of = Arc::clone(entry);
         let exec = further.spec.id.clone();
@@ -63,11 +63,11 @@ impl Execs {
 
 fn send_in(
     client: &mut Client,
-    further: &Further,
+    further: &ExecProcess,
     entry: &Entry,
     attestor: &Attestor,
 ) -> Result<i32, Failed> {
-    let Further { spec, container, socket } = further;
+    let ExecProcess { spec, container, socket } = further;
     let (pid, held) = client.exec_held(&entry.id, spec, socket.as_ref().map(AsFd::as_fd))?;
     if !held {
         // It runs already, and may by now be what no specification said.

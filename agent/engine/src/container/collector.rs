@@ -114,9 +114,6 @@ impl Collector {
     }
 
     /// What the options say.
-    ///
-    /// # Errors
-    /// The first one that makes no sense.
     pub(crate) fn plan(self, options: &BTreeMap<String, String>) -> Result<Plan, Wrong> {
         let given = |name: &str| options.get(name).map(String::as_str).filter(|value| !value.is_empty());
         let address = |option: &'static str, port| match given(option) {

@@ -19,7 +19,7 @@ use oci_spec::runtime::{LinuxCapabilities, Process, User};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use super::admit::Further;
+use super::admit::ExecProcess;
 use super::attach::Attachment;
 use super::context::Context;
 use super::event::Announcer;
@@ -221,7 +221,7 @@ impl Execs {
             quiet: config.quiet,
             state: watch::Sender::new((0, None)),
         });
-        let further = Further { spec, container, socket: theirs };
+        let further = ExecProcess { spec, container, socket: theirs };
         let pid = Box::pin(self.admit(entry, further)).await.inspect_err(|_| self.known.forget(&id))?;
         if !config.quiet {
             self.announcer.tell(entry, ContainerEventKind::ExecStarted { exec: id.clone(), command });

@@ -16,7 +16,7 @@ use super::life::SIGKILL;
 use crate::blocking::blocking;
 
 /// How often it is looked whether any are left: some may have been made while others were killed.
-const LOOKS: u32 = 200;
+const MAX_ATTEMPTS: u32 = 200;
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -63,7 +63,7 @@ fn end_descendants(cgroup: &Cgroup, head: i32) {
     // Looked for once it is held: a number of a process that has ended may be that of any other on the host.
     let Some(held) = open(head).filter(|_| cgroup.all_processes().contains(&head)) else { return };
     let _ = pidfd_send_signal(&held, Signal::STOP);
-    for _ in 0..LOOKS {
+    for _ in 0..MAX_ATTEMPTS {
         let all: Vec<Member> = cgroup.all_processes().into_iter().filter_map(read).collect();
         let left = descendants(&all, head);
         if left.is_empty() {

@@ -44,9 +44,6 @@ pub struct Logging {
 
 impl Logging {
     /// Of a driver's name, where none is the default, and its options.
-    ///
-    /// # Errors
-    /// When there is no such driver here. Options are judged when the container is made.
     pub fn new(driver: &str, options: BTreeMap<String, String>) -> Result<Logging, EngineError> {
         let collector = Collector::named(driver);
         let driver = match driver {
@@ -134,9 +131,6 @@ fn chosen(record: &Record, logging: &Logging) -> Result<BTreeMap<String, String>
 }
 
 /// Where a container's lines go besides, and with what.
-///
-/// # Errors
-/// The first option that makes no sense.
 pub(crate) fn collection(record: &Record) -> Result<Option<(Plan, Source)>, EngineError> {
     let logging = record.config.log.clone().unwrap_or_default();
     let Some(collector) = logging.collector else { return Ok(None) };
@@ -160,9 +154,6 @@ pub(crate) fn collection(record: &Record) -> Result<Option<(Plan, Source)>, Engi
 }
 
 /// What the keeper is told to do.
-///
-/// # Errors
-/// The first option that makes no sense.
 pub(crate) fn policy(record: &Record) -> Result<LogPolicy, EngineError> {
     let logging = record.config.log.clone().unwrap_or_default();
     let mut policy = logging.sizes()?;

@@ -79,9 +79,6 @@ impl Engine {
 
     /// Forgets steps of builds and takes away what only they kept; answers which they were. Without any filter caches that steps
     /// mount go too, but for those that one is using.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
     pub async fn prune_builds(&self, filter: CacheFilter) -> Result<Vec<(String, CachedStep)>, EngineError> {
         let mut gone = self.context.images.forget_steps(filter).await?;
         self.context.collect_quietly().await;
@@ -125,17 +122,11 @@ impl Engine {
 
 impl Building {
     /// An image of this host, to go on from.
-    ///
-    /// # Errors
-    /// When it is not whole here.
     pub async fn base(&self, image: &Image) -> Result<Draft, EngineError> {
         Ok(self.engine.context.images.draft_of(image, &self.staging.hold).await?)
     }
 
     /// The variant of an image for a platform; `None` when it has not been pulled.
-    ///
-    /// # Errors
-    /// When it cannot be unpacked.
     pub async fn variant(&self, image: Image, platform: &Platform) -> Result<Option<Image>, EngineError> {
         if image.unpacked && *platform == Platform::host() {
             return Ok(Some(image));
@@ -144,9 +135,6 @@ impl Building {
     }
 
     /// Layers as they look together; `None` when there are none.
-    ///
-    /// # Errors
-    /// When they cannot be mounted.
     pub async fn tree(&self, layers: &[DiffId]) -> Result<Option<Tree>, EngineError> {
         let paths = self.paths(layers);
         blocking(move || match paths.as_slice() {
@@ -167,9 +155,6 @@ impl Building {
 
     /// Takes in a tree that is part of no image, as an archive, compressed or not: the context of a build, or an archive that is
     /// added to an image. It goes with this build.
-    ///
-    /// # Errors
-    /// When it is no archive, or breaks off.
     pub async fn take_in(&self, archive: mpsc::Receiver<Option<Bytes>>) -> Result<DiffId, EngineError> {
         let name = agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let name = Digest::of(name.as_bytes());
@@ -255,9 +240,6 @@ impl Building {
     }
 
     /// The volume of a cache mount, which outlives builds. An empty one becomes a copy of `seed`, a directory of a tree.
-    ///
-    /// # Errors
-    /// When it cannot be made.
     pub async fn cache(&self, name: &str, seed: Option<(Tree, Vec<u8>)>) -> Result<String, EngineError> {
         let volume = format!("build-cache-{}", &Digest::of(name.as_bytes()).hex()[..12]);
         let labels = [(CACHE.to_owned(), name.to_owned())].into();
@@ -272,9 +254,6 @@ impl Building {
     }
 
     /// A mount of a copy of a path of a tree, without its target, and where the copy is on the host. It goes with its container.
-    ///
-    /// # Errors
-    /// When it cannot be copied.
     pub async fn writable(&self, tree: Tree, path: Vec<u8>) -> Result<(Mount, PathBuf), EngineError> {
         let name = agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let labels = [(STEP.to_owned(), String::new())].into();
@@ -290,9 +269,6 @@ impl Building {
 
     /// What a container changed, as a layer; without what was only made for something to be mounted at `stubs`. Files that are
     /// younger than `latest`, in seconds since 1970, get that time.
-    ///
-    /// # Errors
-    /// When it cannot be read or kept.
     pub async fn changes_of(
         &self,
         container: &str,
@@ -316,9 +292,6 @@ impl Building {
     }
 
     /// Owner and group that a text means in an image, names among them: `user[:group]`. A number alone is both.
-    ///
-    /// # Errors
-    /// When the image knows no such user or group.
     pub async fn owner(&self, layers: &[DiffId], text: &str) -> Result<(u32, u32), EngineError> {
         let paths = self.paths(layers);
         let text = text.to_owned();

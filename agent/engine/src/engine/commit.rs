@@ -40,9 +40,6 @@ fn name_of(image: Option<&Reference>) -> String {
 
 impl Engine {
     /// What is not as in the image, in the order of the paths. What lies in volumes is not part of it.
-    ///
-    /// # Errors
-    /// When there is no such container, or its files cannot be read.
     pub async fn changes(&self, container: &str) -> Result<Vec<Change>, EngineError> {
         let entry = self.context.registry.resolve(container)?;
         let (mounts, _) = self.layers_of(&entry).await?;

@@ -29,9 +29,6 @@ impl Engine {
     }
 
     /// Lets a paused container go on.
-    ///
-    /// # Errors
-    /// When it is not paused.
     pub async fn unpause(&self, container: &str) -> Result<(), EngineError> {
         let engine = self.clone();
         let entry = self.context.registry.resolve(container)?;
@@ -39,9 +36,6 @@ impl Engine {
     }
 
     /// Removes the link by which a container calls another one `alias`.
-    ///
-    /// # Errors
-    /// When it has no such link.
     pub async fn unlink(&self, container: &str, alias: &str) -> Result<(), EngineError> {
         let engine = self.clone();
         let entry = self.context.registry.resolve(container)?;
@@ -71,9 +65,6 @@ impl Engine {
     }
 
     /// Ends a running container as asked; of one that has exited, answers how.
-    ///
-    /// # Errors
-    /// When it was never started.
     pub async fn stop_as(&self, container: &str, options: StopOptions) -> Result<Exit, EngineError> {
         let engine = self.clone();
         let entry = self.context.registry.resolve(container)?;
@@ -97,17 +88,11 @@ impl Engine {
     }
 
     /// Waits for the end of a container's present or next run.
-    ///
-    /// # Errors
-    /// When there is no such container, or it is removed without having run again.
     pub async fn wait_for_next(&self, container: &str) -> Result<Exit, EngineError> {
         self.context.registry.resolve(container)?.wait_for_next().await
     }
 
     /// As [`Engine::attach`]; of one that has exited, from its next start on.
-    ///
-    /// # Errors
-    /// When too many wait for its start already.
     pub async fn attach_next(&self, container: &str) -> Result<Attachment, EngineError> {
         self.duties.streams.attach(&self.context.registry.resolve(container)?, true).await
     }
@@ -134,9 +119,6 @@ impl Engine {
     }
 
     /// Removes all containers that do not run and belong to no task, if the filter admits them.
-    ///
-    /// # Errors
-    /// When the engine is shutting down.
     pub async fn prune(&self, filter: PruneFilter) -> Result<Pruned, EngineError> {
         self.context.registry.check_open()?;
         let engine = self.clone();
@@ -155,26 +137,17 @@ impl Engine {
     }
 
     /// The processes of a running container.
-    ///
-    /// # Errors
-    /// When it does not run.
     pub async fn top(&self, container: &str) -> Result<Vec<Process>, EngineError> {
         top::top(&self.context.config, &self.duties.announcer, &self.context.registry.resolve(container)?)
             .await
     }
 
     /// Bytes that a container has written into its own layer. Looks at every file of it.
-    ///
-    /// # Errors
-    /// When there is no such container or its layer cannot be read.
     pub async fn size(&self, container: &str) -> Result<u64, EngineError> {
         prune::size(&self.context.snapshots, &self.context.registry.resolve(container)?).await
     }
 
     /// The path of a container's cgroup, below the root of each hierarchy.
-    ///
-    /// # Errors
-    /// When there is no such container.
     pub fn cgroup(&self, container: &str) -> Result<String, EngineError> {
         Ok(self.context.registry.resolve(container)?.live().record.cgroup(&self.context.config))
     }

@@ -21,9 +21,6 @@ pub struct DiskUsage {
 
 impl Engine {
     /// What this engine takes of the disk. Looks at every file, but for those of layers it has looked at before.
-    ///
-    /// # Errors
-    /// When the images cannot be read.
     pub async fn disk_usage(&self) -> Result<DiskUsage, EngineError> {
         let engine = self.clone();
         let users = move |all: &BTreeSet<Digest>, names: &[Reference]| {

@@ -38,9 +38,6 @@ pub struct FoundData {
 impl Engine {
     /// Those of `sources`, names of volumes and absolute paths, that exist. `plugins` has the drivers of those
     /// that are to be a plugin's: one of global scope has every volume, or creates it for all hosts.
-    ///
-    /// # Errors
-    /// When a path cannot be examined, or its file system does not answer.
     pub async fn find_data(
         &self,
         sources: Vec<String>,

@@ -30,9 +30,6 @@ pub struct ImportOptions {
 impl Engine {
     /// Takes a name of an image away, and the image with its last one; see [`Images::find`](crate::image::Images::find)
     /// for what can be said.
-    ///
-    /// # Errors
-    /// When it is not here, or containers use it and it is not forced.
     pub async fn remove_image(&self, image: &str, force: bool) -> Result<Vec<Removal>, EngineError> {
         self.context.registry.check_open()?;
         let engine = self.clone();
@@ -142,9 +139,6 @@ impl Engine {
     }
 
     /// Removes what neither an image nor a container refers to.
-    ///
-    /// # Errors
-    /// When the store cannot be read or written.
     pub async fn collect_garbage(&self) -> Result<Reclaimed, EngineError> {
         let engine = self.clone();
         to_its_end(async move {

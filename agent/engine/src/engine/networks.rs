@@ -25,9 +25,6 @@ impl Engine {
     }
 
     /// Makes exactly these networks of the cluster known, by id: containers can be on them with addresses that are given.
-    ///
-    /// # Errors
-    /// When they cannot be written down.
     pub async fn set_cluster_networks(
         &self,
         networks: BTreeMap<String, NetworkSpec>,
@@ -53,18 +50,12 @@ impl Engine {
     }
 
     /// One network, by id, name or unique beginning of the id.
-    ///
-    /// # Errors
-    /// When none or several match.
     pub fn network(&self, network: &str) -> Result<NetworkInfo, EngineError> {
         let entry = self.context.networks.find(network)?;
         Ok(self.with_endpoints(&entry))
     }
 
     /// Removes a network. When it answers, nothing of it is left on the host.
-    ///
-    /// # Errors
-    /// When there is none, it is one that is always there, or containers that run are on it.
     pub async fn remove_network(&self, network: &str) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
         let engine = self.clone();
@@ -121,9 +112,6 @@ impl Engine {
     }
 
     /// Takes a container off a network. With `force`, a container that is not there any more is fine.
-    ///
-    /// # Errors
-    /// When either is not there, or the container is not on that network.
     pub async fn disconnect_network(
         &self,
         network: &str,

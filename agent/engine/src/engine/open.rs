@@ -19,9 +19,6 @@ use crate::{EngineConfig, EngineError, Swept};
 impl Engine {
     /// Opens the engine: adopts a living keeper or starts one, learns what
     /// happened to its containers meanwhile, and sweeps what belongs to none.
-    ///
-    /// # Errors
-    /// When a directory, the records, the network or the keeper cannot be had.
     pub async fn open(config: EngineConfig) -> Result<Engine, EngineError> {
         let context = Context::open(config).await?;
         let duties = Arc::new(Opaque::new(Duties::new(&context)));

@@ -31,17 +31,11 @@ impl Engine {
     }
 
     /// Notes that a volume stands for a folder of a project, which may get files later.
-    ///
-    /// # Errors
-    /// When there is no such volume, or the note cannot be written.
     pub async fn expect_project_files(&self, name: &str) -> Result<(), EngineError> {
         Ok(self.context.volumes.expect_archive(name).await?)
     }
 
     /// What a volume would not take of these files of a project, each given with the first 8 bytes of its SHA-256.
-    ///
-    /// # Errors
-    /// When there is no such volume, or it cannot be read.
     pub async fn compare_project_files(
         &self,
         name: String,

@@ -42,9 +42,6 @@ impl Description {
 
 impl Engine {
     /// Describes a standalone container that can leave this host with all its data.
-    ///
-    /// # Errors
-    /// What ties it to this host.
     pub fn describe(&self, container: &str) -> Result<Description, EngineError> {
         let record = self.context.registry.resolve(container)?.live().record.clone();
         let refuse =
@@ -174,9 +171,6 @@ impl Engine {
     }
 
     /// Makes such an archive the logs of a container that has never run.
-    ///
-    /// # Errors
-    /// When it is damaged, or the disk refuses.
     pub async fn read_logs(
         &self,
         container: &str,

@@ -62,17 +62,11 @@ impl Engine {
     }
 
     /// One volume.
-    ///
-    /// # Errors
-    /// When there is none of that name.
     pub fn volume(&self, name: &str) -> Result<VolumeInUse, EngineError> {
         Ok(self.with_users(self.context.volumes.get(name)?))
     }
 
     /// Removes a volume and what is in it.
-    ///
-    /// # Errors
-    /// When there is none of that name, or containers have it.
     pub async fn remove_volume(&self, name: &str, removal: Removal) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
         let engine = self.clone();
@@ -208,9 +202,6 @@ impl Engine {
 
     /// Lets containers use a volume until then, by [`crate::boot_ms`], and tells the keeper the deadline of each that runs
     /// with it. They have none unless its mark asks for a lease.
-    ///
-    /// # Errors
-    /// When the keeper cannot be reached.
     pub async fn renew_lease(&self, volume: &str, until_ms: u64) -> Result<(), EngineError> {
         let volumes = &self.context.volumes;
         volumes.extend_lease(volume, until_ms);

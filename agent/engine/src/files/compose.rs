@@ -53,9 +53,6 @@ impl<'s> LayerWriter<'s> {
     }
 
     /// Sees to it that a directory is there, with those on the way: as they are below, or new ones with this owner and mode.
-    ///
-    /// # Errors
-    /// When something else is in the way.
     pub fn directory(&mut self, path: &[u8], uid: u32, gid: u32, mode: u32) -> Result<(), PackFault> {
         let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
         for end in ends.chain([path.len()]) {
@@ -80,35 +77,23 @@ impl<'s> LayerWriter<'s> {
     }
 
     /// Writes a file of these bytes.
-    ///
-    /// # Errors
-    /// When the layer cannot be written.
     pub fn file(&mut self, path: &[u8], mode: u32, content: &[u8]) -> Result<(), PackFault> {
         self.check_place(path, false)?;
         Ok(self.packer.text(path, mode, self.now, content)?)
     }
 
     /// Writes a symbolic link.
-    ///
-    /// # Errors
-    /// When the layer cannot be written.
     pub fn symlink(&mut self, path: &[u8], target: &[u8]) -> Result<(), PackFault> {
         self.check_place(path, false)?;
         Ok(self.packer.symlink(path, target, self.now)?)
     }
 
     /// Deletes a path of the layers below.
-    ///
-    /// # Errors
-    /// When the layer cannot be written.
     pub fn whiteout(&mut self, path: &[u8]) -> Result<(), PackFault> {
         Ok(self.packer.marker(&super::layer::whiteout(path))?)
     }
 
     /// Copies one entry of a tree in place of whatever is at `target`; a directory without its content.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn entry(&mut self, tree: &Tree, source: &[u8], target: &[u8]) -> Result<(), PackFault> {
         let marked = tree.mark(source, false)?;
         let stat = fstat(&marked).map_err(|fault| FilesError::system("read", source, fault))?;
@@ -118,9 +103,6 @@ impl<'s> LayerWriter<'s> {
 
     /// Copies what is under `source` in a tree, a link at its end not followed, to the path `target`. A directory comes with all
     /// that is in it and `wanted`; where one is already, they become one.
-    ///
-    /// # Errors
-    /// When something cannot be read, or a file would take the place of a directory.
     pub fn copy(
         &mut self,
         tree: &Tree,
@@ -191,9 +173,6 @@ impl<'s> LayerWriter<'s> {
     }
 
     /// Ends the layer.
-    ///
-    /// # Errors
-    /// When it cannot be written.
     pub fn finish(self) -> Result<(), PackFault> {
         Ok(self.packer.finish().map(drop)?)
     }

@@ -12,9 +12,10 @@ use rustix::fs::{
     Dir, FileType, Mode, OFlags, Stat, Timespec, flistxattr, fstat, getxattr, listxattr, major, minor, openat,
 };
 use rustix::io::Errno;
+use safe_text::printable_path;
 
 use super::root::{child, is_unreal, link_text, place, reopen};
-use super::{Copied, FilesError, printable};
+use super::{Copied, FilesError};
 use crate::image::attribute;
 use crate::snapshot::IdRange;
 
@@ -188,7 +189,8 @@ impl<W: Write> Packer<W> {
         }
         match is_unreal(fd) {
             Ok(Some(kind)) => {
-                self.copied.note(format!("skipped {}: it is {kind}, a virtual filesystem", printable(path)));
+                self.copied
+                    .note(format!("skipped {}: it is {kind}, a virtual filesystem", printable_path(path)));
                 false
             }
             _ => true,
@@ -277,7 +279,7 @@ impl<W: Write> Packer<W> {
         entry.size = u64::try_from(stat.st_size).unwrap_or(0);
         let is_whole = self.writer.file(&entry, &file, u64::try_from(stat.st_blocks).unwrap_or(0))?;
         if !is_whole {
-            self.copied.note(format!("{} became shorter while it was copied", printable(entry.path)));
+            self.copied.note(format!("{} became shorter while it was copied", printable_path(entry.path)));
         }
         self.copied.entries += 1;
         self.copied.bytes += entry.size;

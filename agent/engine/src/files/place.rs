@@ -16,10 +16,11 @@ use rustix::fs::{
     symlinkat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
+use safe_text::printable_path;
 
 use super::root::{Root, child, is_unreal, place};
 use super::whole::Whole;
-use super::{Copied, FilesError, printable};
+use super::{Copied, FilesError};
 use crate::image::{
     ArchiveEntry, ArchiveName, ArchiveReader, EntryKind, Limits, UnpackError, attribute, holes,
 };
@@ -251,7 +252,7 @@ impl<'r> Placer<'r> {
             Ok(()) => self.finish_name(parent, entry, name.last(), true),
             // What the container's root may not make, a copy does not make for it.
             Err(Errno::PERM) if kind != FileType::Fifo => {
-                let path = printable(&entry.path);
+                let path = printable_path(&entry.path);
                 self.copied.note(format!("{path} was skipped: this container may not create devices"));
                 Ok(())
             }
@@ -279,8 +280,8 @@ impl<'r> Placer<'r> {
                 Ok(()) => {}
                 Err(fault) => self.copied.note(format!(
                     "the attribute {} of {} is not kept: {}",
-                    printable(name),
-                    printable(&entry.path),
+                    printable_path(name),
+                    printable_path(&entry.path),
                     std::io::Error::from(fault)
                 )),
             }

@@ -39,18 +39,12 @@ impl Tree {
     }
 
     /// A directory of the host.
-    ///
-    /// # Errors
-    /// When it cannot be opened.
     pub fn open(directory: &Path) -> io::Result<Self> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         Ok(Self::new(openat(CWD, directory, flags, Mode::empty())?))
     }
 
     /// What is under a path, a link at its end followed or not; `None` when there is nothing.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn look(&self, path: &[u8], follow: bool) -> Result<Option<Found>, FilesError> {
         let failed = |fault| FilesError::system("read", path, fault);
         let marked = match self.0.find(relative(path), follow) {
@@ -65,9 +59,6 @@ impl Tree {
     }
 
     /// The names in a directory, in order.
-    ///
-    /// # Errors
-    /// When it is none, or cannot be read.
     pub fn names(&self, path: &[u8]) -> Result<Vec<Vec<u8>>, FilesError> {
         let failed = |fault| FilesError::system("list", path, fault);
         let directory = self.0.directory(relative(path)).map_err(failed)?;
@@ -105,17 +96,11 @@ impl Tree {
     }
 
     /// A regular file piece by piece, as whoever takes archives wants it.
-    ///
-    /// # Errors
-    /// When it cannot be opened.
     pub fn pieces(&self, path: &[u8]) -> Result<mpsc::Receiver<Option<Bytes>>, FilesError> {
         Ok(chunks(self.file(path)?))
     }
 
     /// At most `length` bytes of a regular file, from `offset` on.
-    ///
-    /// # Errors
-    /// When it cannot be read.
     pub fn range(&self, path: &[u8], offset: u64, length: u64) -> Result<Vec<u8>, FilesError> {
         let mut file = self.file(path)?;
         let mut bytes = Vec::new();
@@ -126,9 +111,6 @@ impl Tree {
     }
 
     /// A regular file, opened for reading.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn file(&self, path: &[u8]) -> Result<std::fs::File, FilesError> {
         let marked = self.mark(path, true)?;
         if !fstat(&marked).is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file()) {
@@ -143,9 +125,6 @@ impl Tree {
 
     /// The path without links and dots, from the tree's root and without a leading slash. What does not exist stays as it is
     /// written. A link at the end is followed as well.
-    ///
-    /// # Errors
-    /// When links lead in a circle, or something cannot be read.
     pub fn resolve(&self, path: &[u8]) -> Result<Vec<u8>, FilesError> {
         let split = |path: &[u8]| -> Vec<Vec<u8>> {
             path.split(|byte| *byte == b'/')

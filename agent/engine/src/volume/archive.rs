@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::Seek;
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, Read};
 use std::os::fd::AsFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -284,13 +284,12 @@ impl Fill {
 
     fn write_manifest(&self, manifest: &Manifest) -> io::Result<()> {
         let draft = self.directory.join("archive.json.new");
-        let mut file = File::create(&draft)?;
-        file.write_all(&serde_json::to_vec(manifest)?)?;
-        if self.is_durable {
-            file.sync_all()?;
+        let path = self.directory.join(MANIFEST);
+        let json = serde_json::to_vec(manifest)?;
+        match self.is_durable {
+            true => disk::replace_file_via(&path, &draft, &[&json]).map(drop),
+            false => fs::write(&draft, json).and_then(|()| fs::rename(draft, path)),
         }
-        fs::rename(draft, self.directory.join(MANIFEST))?;
-        if self.is_durable { File::open(&self.directory)?.sync_all() } else { Ok(()) }
     }
 }
 

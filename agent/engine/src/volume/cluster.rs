@@ -95,9 +95,6 @@ impl Volumes {
     }
 
     /// Creates an empty directory with a mark.
-    ///
-    /// # Errors
-    /// When the name is taken, or the host refuses.
     pub async fn create_marked(
         &self,
         config: VolumeConfig,
@@ -127,17 +124,11 @@ impl Volumes {
     }
 
     /// Replaces a volume's mark, durably.
-    ///
-    /// # Errors
-    /// When there is no such volume, or the disk refuses.
     pub async fn set_mark(&self, name: &str, mark: Option<Mark>) -> Result<(), VolumeError> {
         self.change(name, |record| record.mark = mark).await
     }
 
     /// Mounts the image of a volume, also of a copy.
-    ///
-    /// # Errors
-    /// When it has none, or the kernel refuses.
     pub async fn mount_image(&self, name: &str) -> Result<(), VolumeError> {
         let entry = self.entry(name)?;
         let image = Image::at(&self.of(name));
@@ -164,9 +155,6 @@ impl Volumes {
     }
 
     /// Deletes a marked volume. Containers that have it cannot start any more.
-    ///
-    /// # Errors
-    /// When the host refuses.
     pub async fn remove_marked(&self, name: &str) -> Result<(), VolumeError> {
         let entry = self.entry(name)?;
         let _work = entry.work.lock().await;

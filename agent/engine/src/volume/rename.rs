@@ -9,9 +9,6 @@ use crate::records::Durability;
 
 impl Volumes {
     /// Renames a volume or an entry of the trash, and replaces its mark. With `labels`, also those.
-    ///
-    /// # Errors
-    /// When the name is taken, or the host refuses.
     pub async fn rename(
         &self,
         from: &str,

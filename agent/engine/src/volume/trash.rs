@@ -90,9 +90,6 @@ impl Volumes {
     }
 
     /// Moves a volume to the trash, whoever has it.
-    ///
-    /// # Errors
-    /// When the host refuses.
     pub async fn move_to_trash(&self, name: &str) -> Result<(), VolumeError> {
         let entry = self.entry(name)?;
         let _work = entry.work.lock().await;
@@ -114,9 +111,6 @@ impl Volumes {
     }
 
     /// Keeps live data that another node has taken over as an ordinary volume, and answers its name.
-    ///
-    /// # Errors
-    /// When the host refuses.
     pub async fn set_aside(&self, name: &str, mark: Mark) -> Result<String, VolumeError> {
         let mut names = (mark.epoch..u64::MAX)
             .map(|epoch| format!("{name:.MAX_STEM$}{SET_ASIDE}{}-{epoch}", mark.id / 1000));
@@ -126,9 +120,6 @@ impl Volumes {
     }
 
     /// Creates an empty entry for data that is to be the volume `name`. It counts after [`Volumes::finish_staging`].
-    ///
-    /// # Errors
-    /// When the name is invalid, or the host refuses.
     pub async fn begin_staging(&self, name: &str) -> Result<Stored, VolumeError> {
         super::check_name(name)?;
         let key = self.new_key(name);
@@ -147,18 +138,12 @@ impl Volumes {
     }
 
     /// Notes that an entry has all its data.
-    ///
-    /// # Errors
-    /// When the disk refuses.
     pub async fn finish_staging(&self, key: &str) -> Result<(), VolumeError> {
         let staged = |old: Trashed| Trashed { at_ms: now_ms(), cause: Cause::Staged, ..old };
         self.change(key, |record| record.trashed = record.trashed.take().map(staged)).await
     }
 
     /// Deletes what has expired at `now_ms`, and more, oldest first, while the disk has no room for `needed` bytes.
-    ///
-    /// # Errors
-    /// When the host refuses.
     pub async fn expire_trash(
         &self,
         now_ms: u64,

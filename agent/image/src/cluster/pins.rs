@@ -46,9 +46,6 @@ impl Images {
     }
 
     /// The distributed images on this host, each with the time when it was last stored, in milliseconds since 1970.
-    ///
-    /// # Errors
-    /// When the records cannot be read.
     pub async fn distributed(&self) -> Result<Vec<(Reference, u64)>, PullError> {
         let records = self.inner.store.records().await?.into_iter().filter(is_distributed);
         Ok(records.filter_map(|record| Some((record.name?, record.named_at_ms))).collect())

@@ -88,9 +88,6 @@ impl Receiving {
     }
 
     /// Writes a blob that arrives piece by piece.
-    ///
-    /// # Errors
-    /// When the bytes are not that blob, or the store cannot be written.
     pub async fn take(&self, blob: &Blob, mut pieces: mpsc::Receiver<Bytes>) -> Result<(), PullError> {
         let content = Arc::clone(&self.images.inner.content);
         let expected = Expected { digest: Some(blob.digest.clone()), size: Some(blob.size) };
@@ -106,9 +103,6 @@ impl Receiving {
     }
 
     /// Unpacks the image and gives it its name. Answers whether this host can run it.
-    ///
-    /// # Errors
-    /// When no variant of it is complete, or a layer cannot be unpacked.
     pub async fn finish(self) -> Result<bool, PullError> {
         let inner = Arc::clone(&self.images.inner);
         let lease = Arc::clone(&self.lease);

@@ -44,9 +44,6 @@ struct LocalIngest {
 
 impl LocalContent {
     /// Opens the store in `root`, creating it if needed, and removes what a crash left half-made.
-    ///
-    /// # Errors
-    /// When the directories cannot be created or read.
     pub fn open(root: impl AsRef<Path>) -> Result<Self, ContentError> {
         let root = root.as_ref().to_path_buf();
         let ingest = root.join("ingest");

@@ -127,9 +127,6 @@ impl<R: Read> Read for Inflated<R> {
 }
 
 /// The stream without its compression, which its first bytes tell.
-///
-/// # Errors
-/// When it is compressed in a way that is not known here.
 pub(crate) fn plain(mut source: Received, limits: &Limits) -> Result<Box<dyn BufRead>, String> {
     let start = source.fill_buf().map_err(|fault| fault.to_string())?;
     let start =

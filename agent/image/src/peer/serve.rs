@@ -43,17 +43,11 @@ pub struct OpenLayer {
 
 impl Images {
     /// Opens any blob, and returns it with its size. The caller decides who may read it.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub async fn open_blob(&self, digest: &Digest) -> Result<Option<(OpenLayer, u64)>, PullError> {
         Ok(open_file(&self.inner, digest).await?.map(|(file, bytes)| (OpenLayer::whole(file, bytes), bytes)))
     }
 
     /// Whether a blob is a part of `REPOSITORY@DIGEST`, as this host pulled it from that repository.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
     pub async fn was_pulled_with(&self, image: &Reference, blob: &Digest) -> Result<bool, PullError> {
         pulled_with(&self.inner, &image.repository(), image.digest(), blob).await
     }
@@ -156,9 +150,6 @@ impl OpenLayer {
     }
 
     /// The next bytes; `None` at the end. Waits for those that are still to arrive; a call that is dropped loses nothing.
-    ///
-    /// # Errors
-    /// When the layer will not arrive, or cannot be read.
     pub async fn next(&mut self) -> Result<Option<Bytes>, PeerFault> {
         self.read(PIECE).await
     }

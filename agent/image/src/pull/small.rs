@@ -15,9 +15,6 @@ use super::Asked;
 const WAITING: usize = 16;
 
 /// Makes sure that a blob is here; `what` names it in messages.
-///
-/// # Errors
-/// When it has to be fetched and cannot be, or is not what was asked for.
 pub(super) async fn ensure(
     inner: &Arc<Inner>,
     asked: Asked<'_>,

@@ -121,7 +121,7 @@ impl Download<'_> {
             return Ok(());
         }
         let reason = format!("the connection ended after {} of {} bytes", self.done, self.wanted.size);
-        Err(Failure::Passing(PullError::Unreachable { registry: target.origin.name.clone(), reason }))
+        Err(Failure::Transient(PullError::Unreachable { registry: target.origin.name.clone(), reason }))
     }
 
     fn missing(&self) -> u64 {

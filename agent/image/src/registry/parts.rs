@@ -122,7 +122,7 @@ impl<'a> Parts<'a> {
         }
         if missing > 0 {
             let reason = format!("the connection ended {missing} bytes before the end of a part");
-            return Err(Failure::Passing(PullError::Unreachable { registry: origin.name.clone(), reason }));
+            return Err(Failure::Transient(PullError::Unreachable { registry: origin.name.clone(), reason }));
         }
         Ok(Part { pieces, _place: place })
     }

@@ -26,7 +26,7 @@ pub(super) enum Failure {
     /// It would fail the same way again.
     Final(PullError),
     /// It may work in a moment.
-    Passing(PullError),
+    Transient(PullError),
     /// The registry says that it would work after this time.
     Later(PullError, Duration),
     /// The registry's refusal, not yet put into words.
@@ -69,7 +69,7 @@ impl Failure {
     /// The same, worth another try.
     pub(super) fn passing(self) -> Self {
         match self {
-            Self::Final(error) => Self::Passing(error),
+            Self::Final(error) => Self::Transient(error),
             other => other,
         }
     }
@@ -98,7 +98,7 @@ impl Failure {
             Some(wait) if limited || refusal.status == StatusCode::SERVICE_UNAVAILABLE => {
                 Self::Later(error, wait)
             }
-            _ if limited || refusal.status.is_server_error() => Self::Passing(error),
+            _ if limited || refusal.status.is_server_error() => Self::Transient(error),
             _ => Self::Final(error),
         }
     }
@@ -126,7 +126,7 @@ impl Tries {
         access: &Access<'_>,
     ) -> Result<(), PullError> {
         let (error, wait) = match failure {
-            Failure::Passing(error) => (error, None),
+            Failure::Transient(error) => (error, None),
             Failure::Later(error, wait) => (error, Some(wait)),
             Failure::Final(error) => return Err(error),
             // Whoever sends explains these two; reaching here they can only be final.

@@ -92,7 +92,7 @@ async fn ask<T: DeserializeOwned>(
 
 fn told(failure: Failure, origin: &Origin, what: &str) -> PullError {
     match failure.explained(origin, what) {
-        Failure::Final(error) | Failure::Passing(error) | Failure::Later(error, _) => error,
+        Failure::Final(error) | Failure::Transient(error) | Failure::Later(error, _) => error,
         Failure::Refused(_) | Failure::Challenged(_) => PullError::Interrupted,
     }
 }

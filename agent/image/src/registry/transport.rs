@@ -202,7 +202,7 @@ impl Transport {
             Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
                 Failure::Final(PullError::NoTls { registry })
             }
-            _ => Failure::Passing(PullError::Unreachable { registry, reason }),
+            _ => Failure::Transient(PullError::Unreachable { registry, reason }),
         }
     }
 
@@ -213,7 +213,7 @@ impl Transport {
     pub(super) fn stalled_for(&self, request: &Request<'_>, waited: Duration) -> Failure {
         let registry = request.origin.name.clone();
         let what = request.what.to_owned();
-        Failure::Passing(PullError::Stalled { registry, what, waited })
+        Failure::Transient(PullError::Stalled { registry, what, waited })
     }
 }
 

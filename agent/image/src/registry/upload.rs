@@ -220,7 +220,7 @@ impl Upload<'_> {
         }
         let response = match self.registry.send(&self.target, &request).await {
             Ok(response) => response,
-            Err(failure @ (Failure::Passing(_) | Failure::Later(..))) => {
+            Err(failure @ (Failure::Transient(_) | Failure::Later(..))) => {
                 self.stage = Stage::Broken(place);
                 return Err(failure);
             }

@@ -16,9 +16,6 @@ const OLDER_FORM: &str = "application/vnd.dev.cosign.simplesigning.v1+json";
 
 impl Images {
     /// The signatures of an image that is named with its digest. They are not verified.
-    ///
-    /// # Errors
-    /// What the registry says or does, unless it has sent any.
     pub async fn signatures(
         &self,
         name: &Reference,

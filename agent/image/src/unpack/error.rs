@@ -3,6 +3,7 @@
 use std::io;
 
 use rustix::io::Errno;
+use safe_text::printable_path;
 
 /// A failure to unpack a layer. Paths are those of the archive, made printable.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -57,11 +58,11 @@ pub enum UnpackError {
 
 impl UnpackError {
     pub(super) fn refused(path: &[u8], reason: impl Into<String>) -> Self {
-        Self::Refused { path: printable(path), reason: reason.into() }
+        Self::Refused { path: printable_path(path), reason: reason.into() }
     }
 
     pub(super) fn write(action: &'static str, path: &[u8], fault: Errno) -> Self {
-        Self::Write { action, path: printable(path), fault }
+        Self::Write { action, path: printable_path(path), fault }
     }
 }
 
@@ -69,9 +70,4 @@ impl From<io::Error> for UnpackError {
     fn from(fault: io::Error) -> Self {
         Self::Read { reason: fault.to_string() }
     }
-}
-
-/// A path of an archive for a message: bounded, and without control characters that a terminal would obey.
-fn printable(path: &[u8]) -> String {
-    String::from_utf8_lossy(path).chars().take(200).flat_map(char::escape_debug).collect()
 }

@@ -67,9 +67,6 @@ pub struct Inbound {
 }
 
 /// The connections to these addresses, with those that were closed in the last two minutes.
-///
-/// # Errors
-/// When the kernel does not list them.
 pub fn inbound(servers: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<Inbound>> {
     let read = |flow: &[u8]| {
         let server =

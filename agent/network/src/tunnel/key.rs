@@ -1,12 +1,9 @@
 //! The keys of a node (X25519), in files and in words as `wg` has them: base64 of 32 bytes.
 
-use std::{
-    fmt,
-    fs::{File, OpenOptions},
-    io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-};
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use boringtun::x25519;
@@ -57,13 +54,7 @@ impl PrivateKey {
 
     /// Whole or not at all: nodes that lose their key are strangers to all others.
     fn write(&self, path: &Path) -> io::Result<()> {
-        let temporary = path.with_extension("new");
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-        writeln!(file, "{}", BASE64_STANDARD.encode(self.0.to_bytes()))?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, path)?;
-        File::open(path.parent().unwrap_or(Path::new("."))).and_then(|directory| directory.sync_all())
+        disk::replace_file(path, format!("{}\n", BASE64_STANDARD.encode(self.0.to_bytes())).as_bytes())
     }
 }
 

@@ -34,9 +34,6 @@ pub enum Favor {
 impl Layout {
     /// Asks the kernel not to make the mover of a process wait. Changes an option of the host's version 2 hierarchy
     /// and leaves its others as they are.
-    ///
-    /// # Errors
-    /// When the kernel does not let this process change it.
     pub fn favor_dynmods(&self) -> Result<Favor, CgroupError> {
         let (true, Some(hierarchy)) = (self.is_v1(), self.v2()) else { return Ok(Favor::NotNeeded) };
         let failed = |source| CgroupError::Io {

@@ -30,9 +30,6 @@ impl Cgroup {
     }
 
     /// Lets its processes go on.
-    ///
-    /// # Errors
-    /// When it does not exist.
     pub fn thaw(&self) -> Result<(), CgroupError> {
         if let Some(tracked) = self.stand_in() {
             return tracked.thaw().map_err(self.cannot("thaw"));

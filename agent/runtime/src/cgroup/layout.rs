@@ -140,9 +140,6 @@ impl Layout {
 
     /// Takes the write protection from hierarchies that were mounted with it, as systemd-nspawn mounts those of version 1.
     /// Answers how many there were.
-    ///
-    /// # Errors
-    /// When the kernel refuses, because whoever made this host does not want it.
     pub fn make_writable(&self) -> Result<usize, CgroupError> {
         let clear = libc::MOUNT_ATTR_RDONLY;
         let mut changed = 0;

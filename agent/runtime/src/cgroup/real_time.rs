@@ -23,9 +23,6 @@ impl Layout {
 impl Cgroup {
     /// Gives the cgroups above this one what they need to hand down `runtime` of each `period`, in microseconds.
     /// Nobody else may do so at the same time.
-    ///
-    /// # Errors
-    /// When the host has less than that left, or shares none out.
     pub fn make_room_for_real_time(&self, runtime: u64, period: u64) -> Result<(), CgroupError> {
         let hierarchy = self.layout.of_v1("cpu").ok_or(CgroupError::None)?;
         let failed = |source| self.failed("reserve real-time runtime in the parents of", hierarchy, source);

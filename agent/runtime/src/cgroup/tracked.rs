@@ -32,9 +32,6 @@ pub fn track_processes(run_dir: &Path) {
 }
 
 /// Kills all processes that are noted in `run_dir`, and waits until they are gone.
-///
-/// # Errors
-/// When one of them stays.
 pub fn kill_tracked(run_dir: &Path) -> io::Result<()> {
     Tracked(run_dir.join(DIRECTORY)).remove()
 }

@@ -148,9 +148,6 @@ impl Client {
     }
 
     /// Has a container killed when [`super::boot_ms`] reaches `until_ms`; `None` lifts that.
-    ///
-    /// # Errors
-    /// When there is no such container.
     pub fn lease(&mut self, id: &str, until_ms: Option<u64>) -> Result<(), ClientError> {
         self.done(Request::Lease { id: id.to_owned(), until_ms }, &[])
     }
@@ -201,17 +198,11 @@ impl Client {
     }
 
     /// Sends a signal to a container's first process.
-    ///
-    /// # Errors
-    /// When there is no such container, it has exited, or there is no such signal.
     pub fn kill(&mut self, id: &str, signal: i32) -> Result<(), ClientError> {
         self.done(Request::Kill { id: id.to_owned(), signal }, &[])
     }
 
     /// Sets the size of a container's terminal.
-    ///
-    /// # Errors
-    /// When there is no such container or it has no terminal.
     pub fn resize(&mut self, id: &str, size: WindowSize) -> Result<(), ClientError> {
         self.done(Request::Resize { id: id.to_owned(), size }, &[])
     }
@@ -220,9 +211,6 @@ impl Client {
     /// terminal the bytes are raw; without, output comes in frames of
     /// `[1|2, 0, 0, 0, length as four big-endian bytes]` and data, and shutting
     /// down writing ends the container's input. Ends when the output has ended.
-    ///
-    /// # Errors
-    /// When there is no such container or it has exited.
     pub fn attach(&mut self, id: &str) -> Result<OwnedFd, ClientError> {
         let (ours, theirs) = UnixStream::pair()?;
         self.attach_socket(id, theirs.as_fd())?;
@@ -230,18 +218,12 @@ impl Client {
     }
 
     /// As [`Client::attach`], with a socket whose other end somebody has already.
-    ///
-    /// # Errors
-    /// When there is no such container, it has exited, or this is no stream socket.
     pub fn attach_socket(&mut self, id: &str, socket: BorrowedFd<'_>) -> Result<(), ClientError> {
         self.done(Request::Attach { id: id.to_owned() }, &[socket])
     }
 
     /// Runs a further process in a running container, with `socket` attached to
     /// it from its first byte; answers its process id when it runs its program.
-    ///
-    /// # Errors
-    /// When there is no such container, it does not run, or the program cannot be run.
     pub fn exec(
         &mut self,
         container: &str,
@@ -297,17 +279,11 @@ impl Client {
     }
 
     /// Makes the keeper forget how a further process ended.
-    ///
-    /// # Errors
-    /// When it runs.
     pub fn forget_exec(&mut self, id: &str) -> Result<(), ClientError> {
         self.done(Request::ForgetExec { id: id.to_owned() }, &[])
     }
 
     /// All containers the keeper holds.
-    ///
-    /// # Errors
-    /// When the connection fails.
     pub fn list(&mut self) -> Result<Vec<ContainerStatus>, ClientError> {
         match self.ask(Request::List, &[])? {
             Reply::Containers { containers, .. } => Ok(containers),
@@ -317,17 +293,11 @@ impl Client {
 
     /// Makes the keeper forget a container that has exited or was never
     /// started, and frees its cgroup.
-    ///
-    /// # Errors
-    /// When there is no such container or it runs.
     pub fn delete(&mut self, id: &str) -> Result<(), ClientError> {
         self.done(Request::Delete { id: id.to_owned() }, &[])
     }
 
     /// Has the keeper hold copies of sockets under these names, for [`Client::lend_sockets`] of whoever comes later.
-    ///
-    /// # Errors
-    /// When it holds too many, or does not know how to.
     pub fn keep_sockets(
         &mut self,
         names: Vec<String>,
@@ -337,17 +307,11 @@ impl Client {
     }
 
     /// Has the keeper close what it holds under these names.
-    ///
-    /// # Errors
-    /// When the connection fails.
     pub fn forget_sockets(&mut self, names: Vec<String>) -> Result<(), ClientError> {
         self.done(Request::ForgetSockets { names }, &[])
     }
 
     /// Copies of all sockets that the keeper holds for others, by name.
-    ///
-    /// # Errors
-    /// When the connection fails, or the keeper does not know how to.
     pub fn lend_sockets(&mut self) -> Result<BTreeMap<String, OwnedFd>, ClientError> {
         let pair = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None);
         let (ours, theirs) = pair.map_err(io::Error::from)?;
@@ -357,17 +321,11 @@ impl Client {
     }
 
     /// Ends the keeper; with `kill_containers` its containers first.
-    ///
-    /// # Errors
-    /// When containers run and are not to be killed.
     pub fn shutdown(mut self, kill_containers: bool) -> Result<(), ClientError> {
         self.done(Request::Shutdown { kill_containers }, &[])
     }
 
     /// Turns this connection into one that only carries events.
-    ///
-    /// # Errors
-    /// When the connection fails.
     pub fn events(mut self) -> Result<EventReader, ClientError> {
         match self.ask(Request::Events, &[])? {
             Reply::Containers { containers, execs } => {
@@ -427,9 +385,6 @@ pub struct EventReader {
 
 impl EventReader {
     /// Waits for the next event; `None` when the keeper has ended the connection.
-    ///
-    /// # Errors
-    /// When the connection fails.
     pub fn next_event(&mut self) -> Result<Option<Event>, ClientError> {
         if let Some((containers, execs)) = self.snapshot.take() {
             return Ok(Some(Event::Snapshot(containers, execs)));
@@ -446,9 +401,6 @@ impl EventReader {
 
     /// A second handle of the connection, to end the wait of another thread by
     /// shutting it down.
-    ///
-    /// # Errors
-    /// When the process has run out of descriptors.
     pub fn connection(&self) -> io::Result<UnixStream> {
         self.socket.try_clone()
     }

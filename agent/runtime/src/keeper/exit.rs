@@ -94,9 +94,6 @@ impl Exit {
     }
 
     /// Records the end of a container whose keeper did not live to do so.
-    ///
-    /// # Errors
-    /// When the state directory cannot be written.
     pub fn settle(&self, state_dir: &Path) -> io::Result<()> {
         self.write(std::fs::File::open(state_dir)?)
     }

@@ -154,9 +154,6 @@ impl Joining {
     }
 
     /// Opens its gate. [`Joining::advance`] tells whether its program could be executed.
-    ///
-    /// # Errors
-    /// When it has ended meanwhile.
     pub fn go(&mut self) -> Result<(), StartError> {
         self.channel.send(&ToInit::Go, &[]).map_err(|source| StartError::Lost { source })?;
         self.went = true;

@@ -25,9 +25,6 @@ pub struct UsersNetwork {
 
 /// Makes users and groups with these runs of ids (the first one inside, the host's for it, how many), and a network of theirs:
 /// the kernel gives rights over a network to the users among whom it was made.
-///
-/// # Errors
-/// What the kernel refuses.
 pub fn network_of_users(runs: &[[u32; 3]]) -> io::Result<UsersNetwork> {
     let runs: Vec<IdMap> =
         runs.iter().map(|&[container, host, size]| IdMap { container, host, size }).collect();

@@ -310,7 +310,7 @@ mod tests {
         for tables in PAIRS {
             let (_, program) = built(tables, CapSet(0));
             for table in tables {
-                let socket = table.numbers().expect("a table")["socket"];
+                let socket = table.numbers()["socket"];
                 let arguments = [0xdead_0000_0000_0026, 0, 0, 0, 0, 0];
                 assert_eq!(run(&program, table.audit_arch(), socket, arguments), RET_ERRNO | 1);
             }

@@ -19,9 +19,6 @@ const MAX_NAMES: usize = 20_000;
 const ENOSYS: u32 = 38;
 
 /// Compiles a profile.
-///
-/// # Errors
-/// What it asks for and cannot be done, in words.
 pub(crate) fn filter(profile: &LinuxSeccomp) -> Result<Vec<Instruction>, String> {
     if profile.listener_path().is_some() {
         return Err("a listener is not supported".to_owned());
@@ -48,7 +45,7 @@ pub(crate) fn filter(profile: &LinuxSeccomp) -> Result<Vec<Instruction>, String>
 fn decisions(profile: &LinuxSeccomp, table: Table) -> Result<Decisions, String> {
     let default = action(profile.default_action(), profile.default_errno_ret())?;
     let mut calls: BTreeMap<u32, Call> = BTreeMap::new();
-    let known = table.numbers().map_err(|error| error.to_string())?;
+    let known = table.numbers();
     let mut names = 0;
     for rule in profile.syscalls().iter().flatten() {
         names += rule.names().len();

@@ -113,7 +113,7 @@ pub struct ProfileError(String);
 
 /// The default profile's decisions about one table, for a container whose bounding set is `capabilities`.
 pub(crate) fn resolve(capabilities: CapSet, table: Table) -> Result<Decisions, ProfileError> {
-    let numbers = table.numbers()?;
+    let numbers = table.numbers();
     let mut by_number = BTreeMap::new();
     for line in lines(DEFAULT) {
         let rule = Rule::parse(line)?;
@@ -229,8 +229,7 @@ mod tests {
 
     #[test]
     fn every_name_of_the_list_is_in_a_table() {
-        let tables: Vec<_> =
-            table::PAIRS.as_flattened().iter().map(|table| table.numbers().unwrap()).collect();
+        let tables: Vec<_> = table::PAIRS.as_flattened().iter().map(|table| table.numbers()).collect();
         for line in lines(DEFAULT) {
             for name in Rule::parse(line).expect("a rule").names {
                 assert!(tables.iter().any(|table| table.contains_key(name)), "{name}");
@@ -241,7 +240,7 @@ mod tests {
     #[test]
     fn a_call_is_judged_by_its_name_in_both_tables() {
         let of = |table: Table| {
-            let numbers = table.numbers().expect("a table");
+            let numbers = table.numbers();
             let decisions = resolve(CapSet(0), table).expect("it parses");
             let by_name =
                 numbers.into_iter().map(|(name, number)| (name, decisions.by_number.get(&number).cloned()));

@@ -4,10 +4,17 @@ use std::collections::BTreeMap;
 
 use oci_spec::runtime::Arch;
 
-use super::profile::{ProfileError, lines, wrong};
-
 /// Where the private calls of 32-bit arm begin, far behind all other numbers.
 const ARM_PRIVATE: u32 = 0xf_0000;
+/// Above the numbers of all other calls.
+const MAX_NUMBER: u32 = 1024;
+/// Calls of 32-bit arm that profiles name and that the crate `syscalls` lacks.
+const ARM_EXTRA_CALLS: [(&str, u32); 4] = [
+    ("sync_file_range2", 341),
+    ("breakpoint", ARM_PRIVATE + 1),
+    ("cacheflush", ARM_PRIVATE + 2),
+    ("set_tls", ARM_PRIVATE + 5),
+];
 
 /// A table of system calls. On x86-64 a program may use both, whatever it was compiled for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,19 +56,20 @@ impl Table {
     }
 
     /// The numbers of its calls, by name.
-    pub(crate) fn numbers(self) -> Result<BTreeMap<&'static str, u32>, ProfileError> {
-        let text = match self {
-            Self::X86_64 => include_str!("x86_64.txt"),
-            Self::I386 => include_str!("i386.txt"),
-            Self::Aarch64 => include_str!("aarch64.txt"),
-            Self::Arm => include_str!("arm.txt"),
+    pub(crate) fn numbers(self) -> BTreeMap<&'static str, u32> {
+        let name = |number: usize| match self {
+            Self::X86_64 => Some(syscalls::x86_64::Sysno::new(number)?.name()),
+            Self::I386 => Some(syscalls::x86::Sysno::new(number)?.name().trim_start_matches("r#")),
+            Self::Arm => Some(syscalls::arm::Sysno::new(number)?.name()),
+            // Only 32-bit programs have these calls for 64-bit times, but the crate lists them here too.
+            Self::Aarch64 if (403..=423).contains(&number) => None,
+            Self::Aarch64 => match syscalls::aarch64::Sysno::new(number)?.name() {
+                "fstatat" => Some("newfstatat"),
+                name => Some(name),
+            },
         };
-        let mut numbers = BTreeMap::new();
-        for line in lines(text) {
-            let (name, number) = line.split_once(' ').ok_or_else(|| wrong(line))?;
-            numbers.insert(name, number.parse::<u32>().map_err(|_| wrong(line))?);
-        }
-        Ok(numbers)
+        let calls = (0..MAX_NUMBER).filter_map(|number| Some((name(number as usize)?, number)));
+        calls.chain(ARM_EXTRA_CALLS.into_iter().filter(|_| self == Self::Arm)).collect()
     }
 }
 
@@ -79,14 +87,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_tables_have_the_calls_of_linux_under_the_names_that_profiles_use() {
+        assert_eq!(PAIRS.map(|pair| pair.map(|table| table.numbers().len())), [[383, 459], [325, 426]]);
+        assert_eq!(Table::I386.numbers()["break"], 17);
+        assert_eq!(Table::Aarch64.numbers()["newfstatat"], 79);
+        assert_eq!(Table::Arm.numbers()["set_tls"], 0xf_0005);
+    }
+
+    #[test]
     fn all_tables_end_with_the_same_kernel() {
-        let ends = PAIRS.as_flattened().iter().map(|table| end(&table.numbers().unwrap()));
+        let ends = PAIRS.as_flattened().iter().map(|table| end(&table.numbers()));
         assert_eq!(ends.collect::<Vec<_>>(), [470; 4]);
     }
 
     #[test]
     fn the_native_table_has_the_numbers_of_the_c_library() {
-        let numbers = Table::NATIVE.numbers().unwrap();
+        let numbers = Table::NATIVE.numbers();
         let ours = ["read", "openat", "clone", "socket"].map(|name| libc::c_long::from(numbers[name]));
         assert_eq!(ours, [libc::SYS_read, libc::SYS_openat, libc::SYS_clone, libc::SYS_socket]);
     }

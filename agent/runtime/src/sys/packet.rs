@@ -8,9 +8,6 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 use super::checked;
 
 /// Sends a whole frame, header included, on the interface with this index. Does not wait.
-///
-/// # Errors
-/// What the kernel refused.
 pub fn send_frame(interface: u32, frame: &[u8]) -> io::Result<()> {
     // Without a protocol it receives nothing.
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;

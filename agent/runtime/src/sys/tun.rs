@@ -37,9 +37,6 @@ impl Tun {
     }
 
     /// Whether the interface stays when this is dropped.
-    ///
-    /// # Errors
-    /// What the kernel refused.
     pub fn keep(&self, is_kept: bool) -> io::Result<()> {
         // SAFETY: TUNSETPERSIST takes its argument by value; the file is open.
         checked(unsafe { libc::ioctl(self.0.as_raw_fd(), KEEP, libc::c_ulong::from(is_kept)) }.into())

@@ -32,9 +32,6 @@ impl Image {
     }
 
     /// The names of its complete snapshots, in the order of their names. One whose stream was cut off is still writable.
-    ///
-    /// # Errors
-    /// When btrfs fails.
     pub async fn snapshots(&self) -> Result<Vec<String>, Error> {
         let mut names = self.read_only_snapshots().await?;
         names.retain(|name| matches!(self.unsynced_marker(name).try_exists(), Ok(false)));
@@ -94,9 +91,6 @@ impl Image {
     }
 
     /// Replaces the live data by a writable clone of a snapshot, durably.
-    ///
-    /// # Errors
-    /// When there is no such snapshot, or it is not complete.
     pub async fn promote(&self, name: &str) -> Result<(), Error> {
         if !self.snapshots().await?.iter().any(|known| known == name) {
             return Err(Error::Refused(format!("this node's copy has no complete snapshot {name}")));
@@ -107,9 +101,6 @@ impl Image {
     }
 
     /// Deletes those of these subvolumes that exist.
-    ///
-    /// # Errors
-    /// When btrfs fails, as for one that is being sent.
     pub async fn delete_subvolumes(&self, paths: &[PathBuf]) -> Result<(), Error> {
         let found: Vec<&PathBuf> = paths.iter().filter(|path| path.exists()).collect();
         if !found.is_empty() {
@@ -119,9 +110,6 @@ impl Image {
     }
 
     /// Deletes all snapshots but those to be kept, and all that are not complete.
-    ///
-    /// # Errors
-    /// When btrfs fails.
     pub async fn prune(&self, keep: impl Fn(&str) -> bool) -> Result<(), Error> {
         let mut kept = self.snapshots().await?;
         kept.retain(|name| keep(name));
@@ -143,9 +131,6 @@ impl Image {
     }
 
     /// Waits until the space of deleted subvolumes is free again.
-    ///
-    /// # Errors
-    /// When btrfs fails.
     pub async fn reclaim(&self) -> Result<(), Error> {
         // The first wakes the thread that frees it.
         BTRFS.command()?.args(["filesystem", "sync"]).arg(self.root()).output().await?;
@@ -159,17 +144,11 @@ impl Image {
     }
 
     /// Starts to write a snapshot as a stream, or its difference from `parent`.
-    ///
-    /// # Errors
-    /// When btrfs is missing.
     pub fn send(&self, name: &str, parent: Option<&str>) -> Result<Running, Error> {
         BTRFS.command()?.args(["--quiet", "send"]).args(self.send_arguments(name, parent)).spawn()
     }
 
     /// About how long that stream would be, in bytes; 0 if nothing has changed.
-    ///
-    /// # Errors
-    /// When btrfs fails.
     pub async fn difference(&self, name: &str, parent: Option<&str>) -> Result<u64, Error> {
         let (reader, writer) = std::io::pipe().map_err(Error::host("create a pipe for", &self.dir))?;
         // `send` dies of SIGPIPE if the reader has left right after the last command.
@@ -189,9 +168,6 @@ impl Image {
     }
 
     /// Creates the snapshot `name` from a file with its stream, durably.
-    ///
-    /// # Errors
-    /// When the stream is damaged, its parent is missing, or the image is full.
     pub async fn receive(&self, name: &str, stream: &Path) -> Result<(), Error> {
         let open = || File::open(stream).map_err(Error::host("open", stream));
         match self.receive_from(name, open()?.into()).await {

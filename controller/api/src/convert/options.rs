@@ -13,9 +13,6 @@ const MAX_BYTES: usize = 512 << 10;
 
 /// Refuses options that every node would refuse. Those that the service had `before` pass, so that it can be scaled, and
 /// keep their stored form, so that no task is replaced for them. `generation` is what all controllers understand.
-///
-/// # Errors
-/// The first option that breaks a rule.
 pub(super) fn from_wire(
     given: Option<v1::TaskOptions>,
     limits: Resources,

@@ -59,9 +59,6 @@ pub struct Api {
 
 impl Api {
     /// As the pod's environment and its service account say.
-    ///
-    /// # Errors
-    /// When this is no pod.
     pub fn from_pod() -> Result<Self, SecretError> {
         let variable =
             |name: &str| std::env::var(name).map_err(|_| SecretError::NoPod(format!("{name} is not set")));
@@ -71,9 +68,6 @@ impl Api {
     }
 
     /// With the files of an account.
-    ///
-    /// # Errors
-    /// When they are not there.
     pub fn new(host: String, port: u16, account: &Path) -> Result<Self, SecretError> {
         let unreadable =
             |path: PathBuf| move |error| SecretError::NoPod(format!("{}: {error}", path.display()));
@@ -93,9 +87,6 @@ impl Api {
     }
 
     /// Makes a Secret; `false` if there is one of this name, which stays as it is.
-    ///
-    /// # Errors
-    /// When it is refused, or nobody answers.
     pub fn create(&self, name: &str, entries: &[(&str, &str)]) -> Result<bool, SecretError> {
         match self.call("POST", "", &secret(name, entries).to_string())? {
             (200..=299, _) => Ok(true),
@@ -105,9 +96,6 @@ impl Api {
     }
 
     /// Reads what an entry of a Secret holds.
-    ///
-    /// # Errors
-    /// When there is none, it holds something else, or nobody answers.
     pub fn read<T: DeserializeOwned>(&self, name: &str, entry: &str) -> Result<T, SecretError> {
         let (status, answer) = self.call("GET", &format!("/{name}"), "")?;
         if status != 200 {

@@ -33,9 +33,6 @@ pub struct OwnCertificate {
 
 impl OwnCertificate {
     /// Issues the first certificate of this controller.
-    ///
-    /// # Errors
-    /// When it can't be issued.
     pub fn issue(ca: &Ca, controller_id: &str, now: SystemTime) -> Result<Arc<Self>, TlsError> {
         let name = PeerName::new(ca.cluster_id(), Role::Controller, controller_id);
         let current = RwLock::new(issue(ca, &name, now)?);

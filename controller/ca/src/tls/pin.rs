@@ -19,9 +19,6 @@ use crate::{JoinToken, Role};
 const CONNECT: Duration = Duration::from_secs(5);
 
 /// For connections to the cluster of a token, with or without a certificate of it.
-///
-/// # Errors
-/// When key and certificate do not belong together.
 pub fn pinning(
     token: &JoinToken,
     own: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,

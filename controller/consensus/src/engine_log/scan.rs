@@ -50,9 +50,6 @@ pub(super) fn check(directory: &Path, log: &Path, synced: Option<Position>) -> R
 }
 
 /// Removes what was only begun, after [`check`] has found nothing wrong.
-///
-/// # Errors
-/// When it cannot be read or removed.
 pub(super) fn remove_begun(log: &Path) -> Result<(), LogError> {
     for ending in [".raftlog", ".rewrite"] {
         let Some((_, path)) = files(log, ending)?.pop_last() else { continue };

@@ -10,7 +10,7 @@
 //! is synced: there is always a whole one.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use raft::eraftpb::ConfState;
@@ -84,14 +84,12 @@ impl SnapshotFile {
         header.push(b'\n');
         let digest = Sha256::new().chain_update(&header).chain_update(&snapshot.data).finalize();
         let beside = self.directory.join("snapshot.new");
-        let mut file = File::create(&beside)?;
-        file.write_all(hex::encode(digest).as_bytes())?;
-        file.write_all(b"\n")?;
-        file.write_all(&header)?;
-        file.write_all(&snapshot.data)?;
-        file.sync_all()?;
-        fs::rename(&beside, &self.path)?;
-        sync_directory(&self.directory)
+        disk::replace_file_via(
+            &self.path,
+            &beside,
+            &[hex::encode(digest).as_bytes(), b"\n", &header, &snapshot.data],
+        )
+        .map(drop)
     }
 }
 

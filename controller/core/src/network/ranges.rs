@@ -46,9 +46,6 @@ impl NetworkPools {
     }
 
     /// Gives a specification a free range of each of these families of which it has none.
-    ///
-    /// # Errors
-    /// When the pool of a family has none left.
     pub fn complete(
         &self,
         state: &State,
@@ -61,9 +58,6 @@ impl NetworkPools {
 
     /// As [`Self::complete`], for a network that begins with this many tasks and services. Unless the cluster has a subnet
     /// size, it gets room for twice as many: an update, or a node that is down, holds two addresses for a replica.
-    ///
-    /// # Errors
-    /// When the pool of a family has no such range left.
     pub fn complete_for(
         &self,
         state: &State,

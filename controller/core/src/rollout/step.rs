@@ -22,9 +22,6 @@ pub trait Deployer {
     fn service_id(&mut self) -> ServiceId;
 
     /// The registry credentials of `wanted`, encrypted for the service `id`.
-    ///
-    /// # Errors
-    /// When they cannot be encrypted.
     fn login(&self, id: &ServiceId, wanted: &StackService) -> Result<Option<Login>, Self::Error>;
 }
 

@@ -109,9 +109,6 @@ pub struct Constraint {
 
 impl Constraint {
     /// Reads one constraint.
-    ///
-    /// # Errors
-    /// When the text has another form or compares something else.
     pub fn parse(text: &str) -> Result<Self, ConstraintError> {
         let wrong = || ConstraintError { text: text.to_owned() };
         let at = text.find("==").into_iter().chain(text.find("!=")).min().ok_or_else(wrong)?;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use container_spec::architecture::SUPPORTED;
+use container_spec::task::ONE_OFF_LABEL;
 use serde::{Deserialize, Serialize};
 
 use crate::resources::Resources;
@@ -86,13 +87,10 @@ impl ContainerSpec {
     }
 }
 
-/// Marks a one-off job and its container. Its value is the name of the origin.
-pub const LABEL: &str = "roadstead.one-off";
-
 /// Whether this is the container of a one-off job.
 #[must_use]
 pub fn is_one_off(container: &ContainerSpec) -> bool {
-    container.labels.contains_key(LABEL)
+    container.labels.contains_key(ONE_OFF_LABEL)
 }
 
 #[cfg(test)]

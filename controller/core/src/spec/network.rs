@@ -106,9 +106,6 @@ pub struct NetworkSpec {
 
 impl NetworkSpec {
     /// Checks every rule that needs nothing but the specification itself.
-    ///
-    /// # Errors
-    /// The first field that breaks a rule.
     pub fn validate(&self) -> Result<(), SpecError> {
         name(&self.name)?;
         if self.pools.is_empty() {

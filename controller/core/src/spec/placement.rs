@@ -28,9 +28,6 @@ pub struct Placement {
 }
 
 /// Reads a preference.
-///
-/// # Errors
-/// What it has to look like.
 pub fn preference(text: &str) -> Result<Subject, String> {
     let subject = text.strip_prefix("spread=").and_then(|subject| Subject::parse(subject.trim()));
     subject.ok_or_else(|| format!("{text:?} is not a preference: write spread=node.labels.KEY"))

@@ -47,9 +47,6 @@ pub(super) fn broken(field: impl Into<String>, rule: impl Into<String>) -> SpecE
 
 impl ServiceSpec {
     /// Checks every rule that needs nothing but the specification itself.
-    ///
-    /// # Errors
-    /// The first field that breaks a rule.
     pub fn validate(&self) -> Result<(), SpecError> {
         name(&self.name)?;
         if self.replicas > MAX_REPLICAS {

@@ -97,9 +97,6 @@ impl State {
 
     /// Checks a removal before it is proposed; old logs hold removals that this would refuse. A last manager whose agent
     /// is gone can be removed by force, so that its host can join again under its name.
-    ///
-    /// # Errors
-    /// When the node is the last manager.
     pub fn check_node_removal(&self, node: &Node, force: bool) -> Result<(), crate::Refusal> {
         let is_last = node.is_manager && !self.nodes().any(|other| other.is_manager && other.id != node.id);
         if is_last && (node.is_ready() || !force) {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use container_spec::task;
 use controller_core::assign::assignments;
 use controller_core::one_off::{self, Overrides};
 use controller_core::rollout::{self, Next};
-use controller_core::spec::container;
 use controller_core::{
     Availability, Command, ContainerSpec, Desired, PublishedPort, ServiceNetwork, StackRevision, StackState,
     StackStep, Task, TaskState,
@@ -50,7 +50,7 @@ fn task(cluster: &Cluster, job: &str) -> Arc<Task> {
 
 fn start(cluster: &mut Cluster, job: &str) {
     let id = task(cluster, job).id.to_string();
-    cluster.update(job, |spec| drop(spec.labels.insert(one_off::START_LABEL.into(), id)));
+    cluster.update(job, |spec| drop(spec.labels.insert(task::ONE_OFF_START_LABEL.into(), id)));
     cluster.settle();
 }
 
@@ -83,7 +83,7 @@ fn a_job_has_the_settings_of_its_origin_and_none_of_its_traffic() {
     assert!(job.ports.is_empty() && job.networks[0].aliases.is_empty() && job.container.command.is_empty());
     assert_eq!([&job.networks[0].network, &job.container.user], ["back", "app"]);
     assert_eq!(job.container.env, ["B=web", "A=2"]);
-    assert_eq!(job.container.labels.keys().collect::<Vec<_>>(), [container::LABEL]);
+    assert_eq!(job.container.labels.keys().collect::<Vec<_>>(), [task::ONE_OFF_LABEL]);
     assert_eq!(job.options.health.as_ref().unwrap().test, ["NONE"]);
     assert_eq!(one_off::name(&"x".repeat(63), &cluster.service(&name).id).len(), 63);
 }
@@ -123,7 +123,7 @@ fn a_task_that_the_client_did_not_name_is_stopped() {
     let mut cluster = deployed([mounting("web", 0, &[])]);
     let job = create(&mut cluster, "web", &Overrides::default()).unwrap();
     let forgotten = cluster.ids.task().to_string();
-    cluster.update(&job, |spec| drop(spec.labels.insert(one_off::START_LABEL.into(), forgotten)));
+    cluster.update(&job, |spec| drop(spec.labels.insert(task::ONE_OFF_START_LABEL.into(), forgotten)));
     cluster.settle();
     assert_eq!(task(&cluster, &job).state, TaskState::Shutdown);
 }
@@ -137,8 +137,9 @@ fn a_job_starts_once_a_stopping_writer_of_its_data_has_ended() {
     cluster.agents.get_mut(&node).unwrap().connected = false;
     cluster.update("db", |spec| spec.replicas = 0);
     cluster.run(Duration::from_millis(500));
-    cluster
-        .update(&job, |spec| drop(spec.labels.insert(one_off::START_LABEL.into(), prepared.id.to_string())));
+    cluster.update(&job, |spec| {
+        drop(spec.labels.insert(task::ONE_OFF_START_LABEL.into(), prepared.id.to_string()))
+    });
     cluster.run(Duration::from_millis(500));
     assert_eq!(task(&cluster, &job).desired, Desired::Ready);
     cluster.agents.get_mut(&node).unwrap().connected = true;

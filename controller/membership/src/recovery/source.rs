@@ -105,9 +105,6 @@ fn choose<'a>(all: &'a [Snapshot], id: Option<&str>) -> Result<&'a Snapshot, Str
 
 impl Source {
     /// Reads the backup `id`, or the latest. One from before a change of the password also needs the `old_password`.
-    ///
-    /// # Errors
-    /// When the destination cannot be read with this secret.
     pub fn open(
         destination: &str,
         secret: &[u8],
@@ -134,9 +131,6 @@ impl Source {
     }
 
     /// Reads all that a restore would, and tells `say` of each part.
-    ///
-    /// # Errors
-    /// When a part is missing or damaged.
     pub fn verify(&self, mut say: impl FnMut(String)) -> Result<(), RecoveryError> {
         let state = &self.saved.state;
         for other in

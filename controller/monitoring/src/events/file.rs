@@ -62,13 +62,7 @@ impl EventFile {
         let bytes = dump(&log.borrow());
         self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let temporary = self.path.with_extension("new");
-        let mut file = File::create(&temporary)?;
-        if let Err(error) = file.write_all(&bytes).and_then(|()| file.sync_data()) {
-            fs::remove_file(&temporary)?;
-            return Err(error);
-        }
-        fs::rename(&temporary, &self.path)?;
-        self.file = Some(file);
+        self.file = Some(disk::replace_file_via(&self.path, &temporary, &[&bytes])?);
         self.bytes = bytes.len();
         Ok(())
     }

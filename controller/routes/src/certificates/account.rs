@@ -27,9 +27,6 @@ pub(crate) fn account_url(ca: &Ca, account: &AcmeAccount) -> Option<String> {
 }
 
 /// Encrypts the key of an external account; `None` if it is not in base64.
-///
-/// # Errors
-/// If the cluster's key cannot encrypt.
 pub(crate) fn seal_binding(ca: &Ca, key: &str) -> Result<Option<Sealed>, CaError> {
     decode(key).map(|key| Ok(Sealed(ca.seal(BINDING, &key)?.into()))).transpose()
 }

@@ -1,12 +1,12 @@
 //! Creates the job of a one-off command; `controller_core::one_off` decides what it is and where it runs.
 //!
-//! It is requested as a service without an image, whose container label [`controller_core::spec::container::LABEL`] names the origin. Controllers
+//! It is requested as a service without an image, whose container label [`container_spec::task::ONE_OFF_LABEL`] names the origin. Controllers
 //! that do not know one-off commands refuse that request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use container_spec::task::SLOT_LABEL;
+use container_spec::task::{self, SLOT_LABEL};
 use controller_api::error::ApiError;
 use controller_api::{access, convert, find};
 use controller_base::caller::Caller;
@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The name or ID of the origin, if this is a request for a one-off command.
 pub(super) fn requested_origin(spec: &v1::ServiceSpec) -> Option<&str> {
-    spec.container.as_ref()?.labels.get(container::LABEL).map(String::as_str)
+    spec.container.as_ref()?.labels.get(task::ONE_OFF_LABEL).map(String::as_str)
 }
 
 /// Creates the job and returns its ID.
@@ -98,7 +98,7 @@ fn overrides(origin: &Service, request: &v1::ServiceSpec) -> Result<Overrides, A
     let mut container = convert::container_from_wire(request.container.clone().unwrap_or_default())?;
     container.choose_role_rules(None);
     if !container.image.is_empty() {
-        let label = container::LABEL;
+        let label = task::ONE_OFF_LABEL;
         return Err(ApiError::Precondition(format!(
             "the container label {label} is reserved for `ctl service run`; remove it"
         )));

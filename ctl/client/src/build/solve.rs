@@ -304,9 +304,6 @@ fn exporter(text: &str, mut attrs: Fields, number: usize, offers: &mut Offers) -
 
 /// Reads the secret that `id=ID[,src=FILE|,env=NAME]` names, and returns it with its ID. Without `src` or `env`, the ID
 /// names a variable or else a file.
-///
-/// # Errors
-/// When the notation is wrong, or the file or variable cannot be read.
 pub fn read_secret(text: &str) -> Result<(String, Secret)> {
     let mut all = fields(text);
     let [id, src, source, env, kind] = ["id", "src", "source", "env", "type"].map(|key| all.remove(key));

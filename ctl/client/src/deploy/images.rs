@@ -51,9 +51,6 @@ struct Made {
 
 /// Builds if `builds` is set, and gives services the references that their images will have in the cluster. A deployed
 /// image that was built from the same sources stays.
-///
-/// # Errors
-/// When a build fails, or was left out and its image is missing.
 pub(super) async fn prepare(
     client: &Client,
     project: &Project,

@@ -12,9 +12,10 @@ use crate::client::Client;
 use crate::connect::Stacks;
 use crate::error::{CommandError, Kind};
 use crate::event::Progress;
-use crate::follow::{connection_lost, is_job, last_log_lines, retry_watch, watch_ended};
+use crate::follow::{connection_lost, last_log_lines, retry_watch, watch_ended};
 use crate::service::awaits_promotion;
 use crate::target::Target;
+use crate::view::is_job;
 
 /// A change of a stack that the controllers have started.
 #[derive(Debug)]
@@ -74,9 +75,6 @@ impl Rollout {
     }
 
     /// Waits until the revision has ended, or stopped at a canary. Returns the stack, or `None` once it is removed.
-    ///
-    /// # Errors
-    /// When the controllers stay unreachable.
     pub async fn ended(
         &mut self,
         mut report: impl FnMut(Progress<'_>),

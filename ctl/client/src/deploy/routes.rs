@@ -9,9 +9,6 @@ use crate::project::Project;
 use crate::project::model::{Model, Routes, Service};
 
 /// Gives the services their routes.
-///
-/// # Errors
-/// What is wrong with one, with its file and line.
 pub(super) fn add(project: &Project, stack: &mut Translated) -> Result<(), CommandError> {
     for (key, name) in &stack.names.clone() {
         let Some(service) = project.model.services.get(key) else { continue };

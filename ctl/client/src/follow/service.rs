@@ -4,7 +4,6 @@
 use std::time::{Duration, Instant};
 
 use proto::v1::convergence::State;
-use proto::v1::service_spec::Mode;
 use proto::v1::{
     Service, ServiceSpec, UpdateStatus, WatchServiceRequest, WatchServiceResponse, update_status,
 };
@@ -14,12 +13,7 @@ use super::reconnect::{connection_lost, retry_watch, watch_ended};
 use crate::connect::Control;
 use crate::error::{CommandError, Kind};
 use crate::event::Progress;
-
-/// Whether its tasks are meant to end.
-pub fn is_job(service: &Service) -> bool {
-    let mode = service.spec.as_ref().map(ServiceSpec::mode);
-    matches!(mode, Some(Mode::ReplicatedJob | Mode::GlobalJob))
-}
+use crate::view::is_job;
 
 /// How far a service is, and why.
 fn judged(service: &Service, change: &Change) -> (State, String) {

@@ -12,9 +12,6 @@ use tokio::net::UnixStream;
 use super::{Attributes, Version};
 
 /// Connects to a local socket.
-///
-/// # Errors
-/// When nobody listens there.
 pub async fn connect(socket: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(socket).await
 }
@@ -27,17 +24,11 @@ pub fn private_file() -> OpenOptions {
 }
 
 /// Creates a directory that only its owner can enter.
-///
-/// # Errors
-/// When it exists, or cannot be created.
 pub fn create_private_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }
 
 /// Creates a temporary directory that only its owner can enter.
-///
-/// # Errors
-/// When it cannot be created.
 pub fn private_temporary(directory: &Path, prefix: &str) -> io::Result<tempfile::TempDir> {
     tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(directory)
 }

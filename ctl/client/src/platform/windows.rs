@@ -17,9 +17,6 @@ const SSH_AGENT: &str = r"\\.\pipe\openssh-ssh-agent";
 const UNIX_EPOCH: i64 = 116_444_736_000_000_000;
 
 /// Connects to a named pipe.
-///
-/// # Errors
-/// When nobody listens there.
 #[expect(clippy::unused_async, reason = "as on Unix")]
 pub async fn connect(pipe: &Path) -> io::Result<NamedPipeClient> {
     if !is_socket(pipe) {
@@ -36,17 +33,11 @@ pub fn private_file() -> OpenOptions {
 }
 
 /// Creates a directory.
-///
-/// # Errors
-/// When it exists, or cannot be created.
 pub fn create_private_directory(path: &Path) -> io::Result<()> {
     std::fs::create_dir(path)
 }
 
 /// Creates a temporary directory.
-///
-/// # Errors
-/// When it cannot be created.
 pub fn private_temporary(directory: &Path, prefix: &str) -> io::Result<tempfile::TempDir> {
     tempfile::Builder::new().prefix(prefix).tempdir_in(directory)
 }

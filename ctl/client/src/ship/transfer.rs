@@ -34,9 +34,6 @@ pub struct Distributed {
 }
 
 /// Has `copies` nodes keep an image of the client's host. Fewer than that, but not none, is a warning.
-///
-/// # Errors
-/// When there is no such image, or no node takes it.
 pub async fn distribute(client: &Client, name: &str, copies: usize) -> Result<Distributed, CommandError> {
     let part = Part::find(client.target.images().await?, name).await.map_err(refusal)?;
     let own = client.target.agent().await?.get_node(GetNodeRequest {}).await?.into_inner().node_id;

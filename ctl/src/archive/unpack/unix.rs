@@ -10,10 +10,11 @@ use rustix::fs::{
     fchmod, fchown, fsetxattr, futimens, linkat, mkdirat, openat, statat, symlinkat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
+use safe_text::printable_path;
 use tar::{Entry, EntryType};
 
 use super::{Keep, LINKED_PARENT, Unpacker, modified, split, write_content};
-use crate::archive::{Whole, printable};
+use crate::archive::Whole;
 
 const DIRECTORY: OFlags =
     OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
@@ -159,7 +160,7 @@ impl Unpacker {
             if is_kept && fsetxattr(fd, name, record.value_bytes(), XattrFlags::empty()).is_err() {
                 self.copied.note(format!(
                     "the extended attribute {} could not be set on some files",
-                    printable(name)
+                    printable_path(name)
                 ));
             }
         }

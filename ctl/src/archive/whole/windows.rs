@@ -15,9 +15,6 @@ pub struct Whole {
 
 impl Whole {
     /// Begins a file at a path.
-    ///
-    /// # Errors
-    /// When a directory is there, or nothing can be written.
     pub fn at(path: &Path) -> io::Result<Self> {
         if path.is_dir() {
             return Err(io::Error::other("cannot overwrite a directory with a non-directory"));

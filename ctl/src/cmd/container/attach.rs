@@ -52,9 +52,6 @@ pub struct Args {
 }
 
 /// Attaches.
-///
-/// # Errors
-/// When there is nothing running to attach to.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let keep_signals = !args.sig_proxy;
     let options =
@@ -83,17 +80,11 @@ pub(crate) struct Session {
 }
 
 /// Attaches to a container.
-///
-/// # Errors
-/// When there is no such container.
 pub(crate) async fn open(agent: &mut Node, id: &str, options: Options) -> Result<Session, CommandError> {
     open_at(agent, id, options, false).await
 }
 
 /// Attaches to a container; to one that has ended, from its next start on.
-///
-/// # Errors
-/// When there is no such container.
 pub(super) async fn open_next(agent: &mut Node, id: &str, options: Options) -> Result<Session, CommandError> {
     open_at(agent, id, options, true).await
 }
@@ -156,9 +147,6 @@ fn downward(message: AttachContainerResponse) -> Down {
 
 impl Session {
     /// Is the container's terminal until it ends; answers its exit code.
-    ///
-    /// # Errors
-    /// When the agent stays away.
     pub(super) async fn run(self, global: &Global, agent: Node, id: &str) -> Result<u8, CommandError> {
         let options = self.options;
         let raw = if options.is_typed_to() { RawMode::enter().ok() } else { None };

@@ -18,9 +18,6 @@ pub struct Args {
 }
 
 /// Creates it and prints its id.
-///
-/// # Errors
-/// When it can't be created.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if !args.options.attach.is_empty() {
         return Err(CommandError::new(

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use proto::v1::container_files_client::ContainerFilesClient;
 use proto::v1::file_change::Kind;
 use proto::v1::{FileChange, ListChangesRequest};
+use safe_text::printable_path;
 use serde::Serialize;
 
-use crate::archive::printable;
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::{self, Format};
@@ -28,9 +28,6 @@ struct Row {
 }
 
 /// Lists the changes.
-///
-/// # Errors
-/// When there is no such container.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut files = ContainerFilesClient::new(crate::cmd::host(global).await?);
     let request = ListChangesRequest { container: args.container };
@@ -61,5 +58,5 @@ fn row(change: &FileChange) -> Row {
         Kind::Changed => "C",
         Kind::Deleted => "D",
     };
-    Row { kind, path: printable(&change.path) }
+    Row { kind, path: printable_path(&change.path) }
 }

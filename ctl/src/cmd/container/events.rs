@@ -41,9 +41,6 @@ fn line(shape: &Shape, event: v1::Event) -> Result<String, CommandError> {
 }
 
 /// Prints events until the end that was asked for, or until Ctrl-C; of `subject` only, if given.
-///
-/// # Errors
-/// When the agent can't be asked or a filter makes no sense.
 pub(super) async fn run(
     global: &Global,
     args: Args,

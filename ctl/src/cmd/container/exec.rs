@@ -65,9 +65,6 @@ pub struct Args {
 }
 
 /// Runs it.
-///
-/// # Errors
-/// When it can't be run in the container.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let options = Options {
         stdin: args.interactive && !args.detach,
@@ -92,9 +89,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 }
 
 /// Is the terminal of a process that was started before.
-///
-/// # Errors
-/// When there is no such process.
 pub(super) async fn come_back(
     global: &Global,
     id: &str,

@@ -17,9 +17,6 @@ pub(in crate::cmd) struct Filter {
 
 impl Filter {
     /// The value as a time, in milliseconds since 1970; a duration counts back from `now_ms`.
-    ///
-    /// # Errors
-    /// When it is neither a time nor a duration.
     pub(in crate::cmd) fn time_ms(&self, now_ms: u64) -> Result<u64, CommandError> {
         let time_ns = moment::parse(&self.value, now_ms.saturating_mul(1_000_000));
         Ok(time_ns.map_err(|reason| CommandError::new(Kind::Usage, reason))? / 1_000_000)

@@ -40,9 +40,6 @@ fn ports(text: &str) -> Result<(u16, u16), String> {
 }
 
 /// Listens and passes on.
-///
-/// # Errors
-/// When a port of this machine is taken.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let client = ContainerPortsClient::new(crate::cmd::host(global).await?);
     for (local, port) in args.ports {

@@ -26,9 +26,6 @@ pub struct Args {
 }
 
 /// Prints an array with an object for each container that is there.
-///
-/// # Errors
-/// When the agent can't be asked.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = crate::cmd::agent(global).await?;
     let is_one = args.containers.containers.len() == 1;
@@ -46,9 +43,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 }
 
 /// All about one container.
-///
-/// # Errors
-/// When there is none of this name.
 pub(super) async fn one(agent: &mut Node, container: String, size: bool) -> Result<Value, CommandError> {
     let answer = agent.inspect_container(InspectContainerRequest { container, size }).await?;
     let document = serde_json::from_str(&answer.into_inner().json);

@@ -20,9 +20,6 @@ pub struct Args {
 }
 
 /// Sends it to each container.
-///
-/// # Errors
-/// When there is no such container or signal, or the container does not run.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let agent = crate::cmd::agent(global).await?;
     let signal = args.signal;

@@ -47,9 +47,6 @@ fn count(text: &str) -> Result<u32, String> {
 }
 
 /// Lists the containers of this host, the newest first.
-///
-/// # Errors
-/// When the agent can't be asked, or a filter makes no sense.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = crate::cmd::agent(global).await?;
     let request = ListContainersRequest {

@@ -21,9 +21,6 @@ pub struct Args {
 }
 
 /// Prints lines until there are no more, or until Ctrl-C.
-///
-/// # Errors
-/// When there is no such container, or it keeps no log.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = crate::cmd::agent(global).await?;
     let which = args.which;

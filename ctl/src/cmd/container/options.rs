@@ -108,9 +108,6 @@ enum Pull {
 
 impl Options {
     /// Creates the container, fetching the image first if it has to; answers its id.
-    ///
-    /// # Errors
-    /// When an option makes no sense or the agent refuses.
     pub(super) async fn create(self, agent: &mut Node) -> Result<String, CommandError> {
         self.create_for(agent, false).await
     }

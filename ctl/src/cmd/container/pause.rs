@@ -17,9 +17,6 @@ pub struct Args {
 }
 
 /// Pauses each container.
-///
-/// # Errors
-/// When there is no such container, or it does not run.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let agent = crate::cmd::agent(global).await?;
     each(args.containers.containers, async |container| {
@@ -29,9 +26,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 }
 
 /// Lets each container go on.
-///
-/// # Errors
-/// When there is no such container, or it is not paused.
 pub(super) async fn unpause(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let agent = crate::cmd::agent(global).await?;
     each(args.containers.containers, async |container| {

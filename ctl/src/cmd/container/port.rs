@@ -23,9 +23,6 @@ fn target(text: &str) -> Result<(u32, Protocol), String> {
 }
 
 /// Lists them, or only what leads to one port.
-///
-/// # Errors
-/// When there is no such container, or nothing leads to the port.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = crate::cmd::agent(global).await?;
     let request = InspectContainerRequest { container: args.container, size: false };

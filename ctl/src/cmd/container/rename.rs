@@ -18,9 +18,6 @@ pub struct Args {
 }
 
 /// Renames it.
-///
-/// # Errors
-/// When there is no such container, or another one has the name.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = crate::cmd::agent(global).await?;
     let request = RenameContainerRequest { container: args.container, name: args.name.clone() };

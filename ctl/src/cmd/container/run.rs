@@ -63,9 +63,6 @@ impl Args {
 }
 
 /// Runs it.
-///
-/// # Errors
-/// When it can't be created or started.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let session = args.session()?;
     terminal::needed_for(session.terminal && session.stdin && !args.detach)?;

@@ -33,9 +33,6 @@ pub struct Args {
 }
 
 /// Starts each container.
-///
-/// # Errors
-/// When there is no such container, or it can't be started.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let mut containers = args.containers.containers;

@@ -45,9 +45,6 @@ fn seconds(text: &str) -> Result<i64, String> {
 }
 
 /// Stops each container; one that does not run is stopped already.
-///
-/// # Errors
-/// When there is no such container.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let agent = crate::cmd::agent(global).await?;
     let (grace_seconds, wait_forever) = args.grace();
@@ -61,9 +58,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 }
 
 /// Stops each container that runs, and starts all of them.
-///
-/// # Errors
-/// When there is no such container, or it can't be started.
 pub(super) async fn restart(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let agent = crate::cmd::agent(global).await?;
     let (grace_seconds, wait_forever) = args.grace();

@@ -19,9 +19,6 @@ pub struct Args {
 }
 
 /// Lists them.
-///
-/// # Errors
-/// When there is no such container, or it does not run.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if let Some(option) = args.options.first() {
         let text =

@@ -18,9 +18,6 @@ pub struct Args {
 }
 
 /// Waits for each in turn; of one that does not run prints how it ended.
-///
-/// # Errors
-/// When there is no such container.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = crate::cmd::agent(global).await?;
     let is_one = args.containers.containers.len() == 1;

@@ -23,9 +23,6 @@ pub(super) struct Layout {
 
 impl Layout {
     /// The layout of `root`.
-    ///
-    /// # Errors
-    /// When the path is too long for the sockets in it.
     pub(super) fn new(root: &Path) -> Result<Self, CommandError> {
         let root = std::path::absolute(root).map_err(|error| {
             CommandError::new(Kind::Environment, format!("data directory {}: {error}", root.display()))
@@ -42,9 +39,6 @@ impl Layout {
     }
 
     /// Makes the directory and marks it.
-    ///
-    /// # Errors
-    /// When it can't be written.
     pub(super) fn create(&self) -> Result<(), CommandError> {
         use std::os::unix::fs::DirBuilderExt;
         let make = || -> std::io::Result<()> {

@@ -38,9 +38,6 @@ pub(super) struct Program {
 
 impl Program {
     /// Starts a program that lies beside this one, or on the PATH.
-    ///
-    /// # Errors
-    /// When it is not there or can't be executed.
     pub(super) fn spawn(
         layout: &Layout,
         name: &'static str,

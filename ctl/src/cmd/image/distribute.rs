@@ -22,9 +22,6 @@ pub struct Args {
 }
 
 /// Distributes it and prints its reference.
-///
-/// # Errors
-/// When there is no such image, or no node takes it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let client = client::with_progress(global, Style::Auto);
     let sent = ship::distribute(&client, &args.image, args.copies.into()).await?;

@@ -38,9 +38,6 @@ pub struct Args {
 }
 
 /// Prints the steps.
-///
-/// # Errors
-/// When there is no such image.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let request = ImageHistoryRequest { image: args.image, platform: args.platform };
     let lines = super::images(global).await?.image_history(request).await?.into_inner().lines;

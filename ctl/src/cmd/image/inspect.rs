@@ -25,9 +25,6 @@ pub struct Args {
 }
 
 /// Prints each image.
-///
-/// # Errors
-/// When there is no such image.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut client = super::images(global).await?;
     let mut all: Vec<Value> = Vec::new();
@@ -39,9 +36,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 }
 
 /// All about one image.
-///
-/// # Errors
-/// When there is none of this name.
 pub(super) async fn one(
     client: &mut ImagesClient,
     image: String,

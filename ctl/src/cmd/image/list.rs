@@ -42,9 +42,6 @@ pub struct Args {
 }
 
 /// Lists the images of this host.
-///
-/// # Errors
-/// When the agent can't be asked or a filter makes no sense.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut filters = filter::for_agent(args.filter)?;
     filters.extend(args.name.map(|value| proto::v1::Filter { key: "reference".to_owned(), value }));

@@ -57,9 +57,6 @@ struct Pulled {
 }
 
 /// Pulls the image that a command needs, with progress on stderr unless it is to be `quiet`.
-///
-/// # Errors
-/// What the registry or the agent said.
 pub async fn fetch(agent: &mut Node, image: &str, platform: &str, quiet: bool) -> Result<(), CommandError> {
     let request = PullImageRequest { platform: platform.to_owned(), ..request(image).await };
     match quiet {

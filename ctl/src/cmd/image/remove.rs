@@ -32,9 +32,6 @@ pub struct Args {
 }
 
 /// Removes each; what fails is told, and the others are removed all the same.
-///
-/// # Errors
-/// When the agent can't be asked.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.cluster {
         return from_cluster(global, args).await;

@@ -37,9 +37,6 @@ impl OutputFlag for Args {
 }
 
 /// Writes them. A file appears under its name once it is whole.
-///
-/// # Errors
-/// When an image is not here, or the archive cannot be written.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.file.is_none() && std::io::stdout().is_terminal() {
         return Err(CommandError::new(Kind::Usage, "refusing to write an archive to a terminal")

@@ -17,9 +17,6 @@ pub struct Args {
 }
 
 /// Gives it the name.
-///
-/// # Errors
-/// When there is no such image, or the name is none.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let request = TagImageRequest { image: args.image, name: args.name };
     super::images(global).await?.tag_image(request).await?;

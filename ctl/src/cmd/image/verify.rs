@@ -25,9 +25,6 @@ pub struct Args {
 }
 
 /// Prints the verdict.
-///
-/// # Errors
-/// When the image violates its rule, even one that only warns.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let image = &args.image;
     let request =

@@ -33,9 +33,6 @@ fn reserved(text: &str) -> Result<(String, IpAddr), String> {
 
 impl Addresses {
     /// Each subnet with what of the other options lies in it.
-    ///
-    /// # Errors
-    /// When something lies in none of them, or one has two gateways or ranges.
     pub(super) fn pools(self) -> Result<Vec<AddressPool>, CommandError> {
         let subnets = self.subnet;
         let mut pools: Vec<AddressPool> = subnets

@@ -29,9 +29,6 @@ pub(super) async fn cluster(global: &Global) -> Result<Option<Control>, CommandE
 }
 
 /// All networks that fit, by name. One side alone may fail to answer.
-///
-/// # Errors
-/// When neither answers, or a filter makes no sense.
 pub(crate) async fn list(global: &Global, filters: Vec<Filter>) -> Result<Vec<Network>, CommandError> {
     let request = ListNetworksRequest { filters };
     let (own, shared) = tokio::join!(of_host(global, request.clone()), of_cluster(global, request));
@@ -84,9 +81,6 @@ fn merged(mut own: Vec<Network>, shared: Vec<Network>) -> Vec<Network> {
 }
 
 /// One network by name or id: the host's own, else the cluster's.
-///
-/// # Errors
-/// When neither has it.
 pub(super) async fn get(global: &Global, network: &str) -> Result<Network, CommandError> {
     let request = GetNetworkRequest { network: network.to_owned() };
     let own = match host(global).await {

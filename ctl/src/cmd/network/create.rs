@@ -81,9 +81,6 @@ impl List for OfNetwork {
 }
 
 /// Creates the network and prints its id.
-///
-/// # Errors
-/// When a name, range or option breaks a rule, or the name or range is taken.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let spec = NetworkSpec {

@@ -20,9 +20,6 @@ pub struct Args {
 }
 
 /// Takes it off, at once if it runs.
-///
-/// # Errors
-/// When there is no such network or container, or the container is not on it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let request =
         DisconnectNetworkRequest { network: args.network, container: args.container, force: args.force };

@@ -23,9 +23,6 @@ pub struct Args {
 }
 
 /// Prints each network.
-///
-/// # Errors
-/// When there is no such network.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut rows = Vec::new();
     for network in args.networks {

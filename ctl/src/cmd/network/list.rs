@@ -27,9 +27,6 @@ pub struct Args {
 }
 
 /// Lists the networks of this host and of the cluster.
-///
-/// # Errors
-/// When the agent can't be asked, or a filter makes no sense.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let filters = args.filter.into_iter().map(Into::into).collect();
     let networks = super::cluster::list(global, filters).await?;

@@ -22,9 +22,6 @@ pub struct Args {
 }
 
 /// Removes each network that can be removed.
-///
-/// # Errors
-/// When there is no such network, or containers are on it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let is_one = args.networks.len() == 1;
     let mut failures = Failures::default();

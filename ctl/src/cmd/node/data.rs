@@ -137,9 +137,6 @@ fn local_volumes(service: &Service) -> Vec<String> {
 }
 
 /// Names the data of a node, and asks unless the answer is already `yes`.
-///
-/// # Errors
-/// When the user declines, or there is nobody to ask.
 pub(super) async fn confirm(
     global: &Global,
     node: &str,

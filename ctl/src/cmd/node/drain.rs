@@ -38,9 +38,6 @@ pub struct Args {
 }
 
 /// Drains it and waits.
-///
-/// # Errors
-/// When there is no such node, or tasks are left on it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.dry_run {
         output::warnings(&data::left_behind(global, &args.node, Leaving::Drain).await?);

@@ -104,9 +104,6 @@ pub(super) async fn health(global: &Global, node: &str, wait: bool) -> GetNodeHe
 }
 
 /// Prints them.
-///
-/// # Errors
-/// When there is no such node.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let mut control = crate::cmd::control(global).await?;

@@ -25,9 +25,6 @@ pub struct Args {
 }
 
 /// Removes them, one after the other.
-///
-/// # Errors
-/// When there is no such node, or it is up.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.host.ssh.is_some() && args.nodes.len() > 1 {
         return Err(CommandError::new(Kind::Usage, "--ssh names one host, so it takes one node"));

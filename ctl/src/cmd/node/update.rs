@@ -64,9 +64,6 @@ pub struct Names {
 }
 
 /// Changes them, one after the other.
-///
-/// # Errors
-/// When there is no such node.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     for node in args.nodes.iter().filter(|_| args.availability == Some(May::Drain)) {

@@ -42,9 +42,6 @@ pub(super) struct Container {
 
 impl Container {
     /// Changes what was named.
-    ///
-    /// # Errors
-    /// When an option makes no sense.
     pub(super) fn change(&self, spec: &mut ServiceSpec) -> Result<(), CommandError> {
         self.refused.check()?;
         change_options(spec, |container, options| {

@@ -138,9 +138,6 @@ pub(super) fn replicas(text: &str) -> Result<u32, String> {
 }
 
 /// Creates the service, waits, and takes it back when it never runs.
-///
-/// # Errors
-/// When it is refused or does not come to run.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let waiting = args.waiting.clone();
@@ -256,9 +253,6 @@ fn spec_of(args: Args) -> Result<ServiceSpec, CommandError> {
 }
 
 /// Makes sure that the demo service of `ctl dev --demo` runs.
-///
-/// # Errors
-/// When it can't be created or does not come to run.
 pub async fn start_demo(control: &mut Control, port: u32) -> Result<(), CommandError> {
     let name = "hello";
     let known = control.get_service(GetServiceRequest { service: name.into() }).await;

@@ -17,9 +17,6 @@ pub struct Args {
 }
 
 /// Prints the explanation.
-///
-/// # Errors
-/// When there is no such service.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut steer = crate::cmd::steer(global).await?;
     let request = ExplainServiceRequest { service: args.service.clone() };

@@ -43,9 +43,6 @@ struct Inspection {
 }
 
 /// Prints the service and its tasks.
-///
-/// # Errors
-/// When there is no such service.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let mut control = crate::cmd::control(global).await?;

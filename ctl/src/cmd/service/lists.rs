@@ -161,9 +161,6 @@ pub(super) struct Removed {
 
 impl Removed {
     /// Takes away what was named; what is not there needs no taking away.
-    ///
-    /// # Errors
-    /// When the service's options cannot be read.
     pub(super) fn take(&self, spec: &mut ServiceSpec) -> Result<(), CommandError> {
         change_options(spec, |_, options| {
             options.mounts.retain(|mount| !self.mount_rm.contains(&mount.target));

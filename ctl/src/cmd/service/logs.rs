@@ -82,9 +82,6 @@ struct Line {
 }
 
 /// Prints lines until there are no more, or until Ctrl-C.
-///
-/// # Errors
-/// When there is no such service.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let prefix = match args {

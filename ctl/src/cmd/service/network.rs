@@ -68,9 +68,6 @@ pub(super) fn change(
 }
 
 /// Puts a service on networks, or sets the mode `host` or `none`.
-///
-/// # Errors
-/// When it would have such a mode and anything else.
 pub(super) fn join(spec: &mut ServiceSpec, added: &[ServiceNetwork]) -> Result<(), CommandError> {
     let (modes, networks): (Vec<_>, Vec<_>) =
         added.iter().cloned().partition(|on| mode(&on.network).is_some());

@@ -68,9 +68,6 @@ impl Row for MoveRow {
 }
 
 /// Prints what would happen.
-///
-/// # Errors
-/// When there is no such service, or the change would be refused.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let request = GetServiceRequest { service: args.service };
@@ -85,9 +82,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 }
 
 /// Prints what a change would do.
-///
-/// # Errors
-/// When it would be refused.
 pub(in crate::cmd) async fn show(
     global: &Global,
     change: plan_service_request::Change,

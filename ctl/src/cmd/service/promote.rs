@@ -26,9 +26,6 @@ pub struct Args {
 }
 
 /// Promotes the canary, and waits for the update and for the deploy that it may be part of.
-///
-/// # Errors
-/// When the service has no canary, or the rest of the update or deploy fails.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut steer = crate::cmd::steer(global).await?;
     let request = PromoteServiceRequest { service: args.service };

@@ -44,18 +44,12 @@ pub struct Args {
 }
 
 /// Lists the tasks by slot, the newest of each slot first.
-///
-/// # Errors
-/// When there is no such service.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let of = |service| ListTasksRequest { service, ..ListTasksRequest::default() };
     list(global, &args.which, args.services.into_iter().map(of)).await
 }
 
 /// Lists the tasks that each request finds.
-///
-/// # Errors
-/// When one finds no service or node, or a filter makes no sense.
 pub(in crate::cmd) async fn list(
     global: &Global,
     which: &Which,

@@ -25,9 +25,6 @@ pub struct Args {
 }
 
 /// Has the tasks moved, as few as possible, and waits.
-///
-/// # Errors
-/// When there is no such service, or a task does not come to run.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.dry_run {
         return plan::show(global, plan_service_request::Change::Rebalance(args.service)).await;

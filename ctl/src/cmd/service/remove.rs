@@ -26,9 +26,6 @@ pub struct Args {
 }
 
 /// Removes all of them, or with an unknown name none, and waits.
-///
-/// # Errors
-/// When there is no such service, or its tasks do not end in time.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let mut services = Vec::new();

@@ -33,9 +33,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 }
 
 /// Rolls a service back to the revision `to`, or else to the last good one, and waits for its tasks.
-///
-/// # Errors
-/// When there is no such revision, or the service does not come to run it.
 pub(super) async fn roll_back(
     global: &Global,
     service: String,
@@ -128,9 +125,6 @@ impl Row for RevisionRow {
 }
 
 /// Prints them.
-///
-/// # Errors
-/// When there is no such service.
 pub(super) async fn revisions(global: &Global, args: RevisionsArgs) -> Result<ExitCode, CommandError> {
     let mut steer = crate::cmd::steer(global).await?;
     let request = ListRevisionsRequest { service: args.service };

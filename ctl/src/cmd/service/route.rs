@@ -69,9 +69,6 @@ impl Routes {
 
 impl RouteChanges {
     /// Makes the changes.
-    ///
-    /// # Errors
-    /// If a route to remove is not there.
     pub(super) fn change(&self, spec: &mut v1::ServiceSpec) -> Result<(), CommandError> {
         if self.route_add.is_empty() && self.route_rm.is_empty() && self.tls.is_none() {
             return Ok(());
@@ -106,9 +103,6 @@ pub struct Args {
 }
 
 /// Lists routes.
-///
-/// # Errors
-/// If there is no such service.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut client = RoutesClient::new(crate::cmd::controller(global).await?);
     let request = ListRoutesRequest { service: args.service.unwrap_or_default() };

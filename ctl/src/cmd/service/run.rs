@@ -111,9 +111,6 @@ enum Outcome {
 }
 
 /// Runs the command and returns its exit code.
-///
-/// # Errors
-/// When it cannot be run, or does not run to its end.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     Box::pin(run_job(global, &args)).await.map(ExitCode::from)
 }

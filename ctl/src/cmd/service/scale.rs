@@ -32,9 +32,6 @@ fn target(text: &str) -> Result<(String, u32), String> {
 }
 
 /// Scales each service and waits.
-///
-/// # Errors
-/// When there is no such service, or it does not converge.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
     for (name, _) in &args.targets {

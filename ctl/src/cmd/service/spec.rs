@@ -29,9 +29,6 @@ pub fn milliseconds(text: &str) -> Result<u32, String> {
 pub struct Words(pub Vec<String>);
 
 /// Splits a command as a shell does: at blanks, but for those in quotes or behind a backslash.
-///
-/// # Errors
-/// When a quote has no end.
 pub fn words(text: &str) -> Result<Words, String> {
     let mut words = Vec::new();
     let mut word = None::<String>;
@@ -54,9 +51,6 @@ pub fn words(text: &str) -> Result<Words, String> {
 }
 
 /// Reads `KEY=VALUE`, or `KEY` alone, which takes its value from here.
-///
-/// # Errors
-/// When the name is empty or the variable is not set here.
 pub fn env(text: &str) -> Result<String, String> {
     match text.split_once('=') {
         Some(("", _)) => Err(format!("{text:?} has no name; expected NAME=VALUE")),
@@ -68,18 +62,12 @@ pub fn env(text: &str) -> Result<String, String> {
 }
 
 /// Reads a label, `KEY=VALUE` or `KEY`.
-///
-/// # Errors
-/// When the key is empty.
 pub fn label(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     if key.is_empty() { Err(format!("{text:?} has no key")) } else { Ok((key.to_owned(), value.to_owned())) }
 }
 
 /// Reads `gpu=2`.
-///
-/// # Errors
-/// What it has to look like.
 pub fn units(text: &str) -> Result<(String, u32), String> {
     let (kind, number) = text.split_once('=').unwrap_or((text, "1"));
     match number.parse() {

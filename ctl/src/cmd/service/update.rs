@@ -124,9 +124,6 @@ pub(super) struct Changes {
 }
 
 /// Updates the service and waits.
-///
-/// # Errors
-/// When it is refused, or the update fails and is rolled back.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let request = GetServiceRequest { service: args.service.clone() };
@@ -174,9 +171,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 
 impl Changes {
     /// Makes them.
-    ///
-    /// # Errors
-    /// When an option makes no sense.
     pub(super) fn make(&self, spec: &mut ServiceSpec) -> Result<(), CommandError> {
         spec.labels.retain(|key, _| !self.label_rm.contains(key));
         spec.labels.extend(self.label_add.iter().cloned());

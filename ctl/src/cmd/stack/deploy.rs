@@ -100,9 +100,6 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
 }
 
 /// Prints the plan, and answers whether anything would change.
-///
-/// # Errors
-/// What a deploy would fail with before it changes anything.
 pub(super) async fn plan(global: &Global, source: Source) -> Result<bool, CommandError> {
     let project = source.files.load()?;
     let plan =
@@ -112,9 +109,6 @@ pub(super) async fn plan(global: &Global, source: Source) -> Result<bool, Comman
 }
 
 /// Prints the plan, and tells by the exit code whether anything would change.
-///
-/// # Errors
-/// What a deploy would fail with before it changes anything.
 pub(super) async fn diff(global: &Global, source: Source) -> Result<ExitCode, CommandError> {
     Ok(if plan(global, source).await? { ExitCode::from(DIFFERS) } else { ExitCode::SUCCESS })
 }

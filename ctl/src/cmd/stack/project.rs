@@ -33,9 +33,6 @@ pub(super) struct Files {
 
 impl Files {
     /// Merges and interpolates them.
-    ///
-    /// # Errors
-    /// What is wrong, with file and line.
     pub(super) fn load(&self) -> Result<Project, CommandError> {
         let working_dir = std::env::current_dir().map_err(|error| {
             CommandError::new(Kind::Environment, format!("cannot read the current directory: {error}"))
@@ -77,9 +74,6 @@ impl List for OfConfig {
 }
 
 /// `ctl stack config`.
-///
-/// # Errors
-/// What is wrong in the files, with file and line.
 pub(super) fn print(args: &ConfigArgs) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let project = args.files.load()?;

@@ -24,9 +24,6 @@ pub struct Args {
 }
 
 /// Prints a line for each kind, or for each object.
-///
-/// # Errors
-/// When the agent can't be asked.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut client = ImagesClient::new(crate::cmd::host(global).await?);
     let usage = client.disk_usage(DiskUsageRequest {}).await?.into_inner();

@@ -34,9 +34,6 @@ enum Peer {
 }
 
 /// Passes standard input on, and the answers to standard output, until both have ended.
-///
-/// # Errors
-/// When nobody answers there.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     match args.to {
         None => to_socket(&super::docker::socket(global)?, None).await,

@@ -9,9 +9,6 @@ use crate::global::Global;
 const USUAL: &str = "/run/docker.sock";
 
 /// The socket of the agent that `ctl` would ask, which has it beside its own, or the usual one.
-///
-/// # Errors
-/// When there is none.
 pub(crate) fn socket(global: &Global) -> Result<PathBuf, CommandError> {
     let agent = crate::cmd::agent_socket(global)?;
     let beside = agent.parent().map(|folder| folder.join("docker.sock"));

@@ -62,9 +62,6 @@ impl OutputFlag for Args {
 }
 
 /// Creates the volume and prints its name.
-///
-/// # Errors
-/// When a name or option breaks a rule, or the agent refuses.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     if args.driver == container_spec::mount::cluster::DRIVER {

@@ -25,9 +25,6 @@ pub struct Args {
 }
 
 /// Prints each volume.
-///
-/// # Errors
-/// When there is no such volume.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if super::means_cluster(global)? {
         let rows =

@@ -29,9 +29,6 @@ pub struct Args {
 }
 
 /// Removes each volume; the first failure ends it.
-///
-/// # Errors
-/// When there is no such volume, or containers have it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let means_cluster = super::means_cluster(global)?;
     for name in &args.volumes {

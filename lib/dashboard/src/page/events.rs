@@ -98,7 +98,7 @@ pub(super) async fn show(view: &View) -> Result<Page> {
             td.fit.wide {
                 (finding::tone(event.severity()).badge(format!("{} {}", event.r#type, event.action)))
                 @if event.severity() > Severity::Info {
-                    span.hidden { (format::variant(event.severity().as_str_name(), "SEVERITY_")) }
+                    span.hidden { (views::status::severity_name(event.severity())) }
                 }
             }
             td.prose.plain { (description(event, 1000)) }

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use proto::v1::service_spec::Mode;
 use proto::v1::update_status::State;
 use proto::v1::{self, Service, UsageKind};
+use views::is_job;
 
 use super::{Page, routes};
 use crate::objects::{image, spec};
@@ -17,10 +17,6 @@ use crate::{Result, format};
 
 const SPARKLINE_MS: u64 = 15 * 60_000;
 const SPARKLINE_POINTS: u32 = 24;
-
-pub(super) fn is_job(service: &Service) -> bool {
-    matches!(spec(service).mode(), Mode::ReplicatedJob | Mode::GlobalJob)
-}
 
 pub(super) fn state(view: &View, service: &Service) -> Badge {
     let problem =
@@ -78,7 +74,7 @@ pub(super) fn port(port: &v1::PublishedPort, host: &str) -> Markup {
         @if is_tcp && !host.is_empty() && port.published > 0 && port.mode() == v1::published_port::Mode::Mesh {
             (ui::external(port.target == 443, &format!("{host}:{}", port.published), &label))
         } @else {
-            span { (label) @if !is_tcp { "/" (format::variant(port.protocol().as_str_name(), "PROTOCOL_")) } }
+            span { (label) @if !is_tcp { "/" (views::protocol(port.protocol())) } }
         }
     }
 }

@@ -39,7 +39,7 @@ fn state(task: &Task) -> Badge {
         _ if is_alive(task) => Tone::Busy,
         _ => Tone::Idle,
     };
-    tone.badge(format::variant(task.state().as_str_name(), "TASK_STATE_"))
+    tone.badge(views::state_name(task.state))
 }
 
 /// Why it failed or waits.

@@ -35,7 +35,7 @@ pub(crate) fn list<'a>(view: &View, findings: impl IntoIterator<Item = &'a Findi
             @for finding in findings {
                 @let summary = format::truncate(&finding.summary, 400);
                 li {
-                    (tone(finding.severity()).badge(format::variant(finding.severity().as_str_name(), "SEVERITY_")))
+                    (tone(finding.severity()).badge(views::status::severity_name(finding.severity())))
                     div {
                         @match object_url(&finding.object_type, &finding.object) {
                             Some(url) => a href=(url) { (summary) },

@@ -216,9 +216,6 @@ fn check_identity_header(name: &str) -> Result<(), Invalid> {
 }
 
 /// Reads an IP address or CIDR range, and writes it in its usual form.
-///
-/// # Errors
-/// If it is neither.
 pub fn network(text: &str) -> Result<String, String> {
     let wrong = || {
         let shown: String = text.chars().take(80).collect();
@@ -234,9 +231,6 @@ pub fn network(text: &str) -> Result<String, String> {
 }
 
 /// Checks the content of an htpasswd file. An error does not quote it.
-///
-/// # Errors
-/// The first line by which nobody could log in, or that there is no user.
 pub fn check_users(text: &str) -> Result<(), String> {
     let is_bcrypt = |hash: &str| {
         let cost = hash.get(4..6).and_then(|cost| cost.parse::<u8>().ok());

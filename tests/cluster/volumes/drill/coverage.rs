@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::steps::STEPS;
 
 /// The last words of commands that change nothing.
-const LOOKS: &str = "can completion dashboard df diff docker-env du events explain export history images info inspect logs ls plan port ps \
+const READ_ONLY_VERBS: &str = "can completion dashboard df diff docker-env du events explain export history images info inspect logs ls plan port ps \
                      revisions routes save services show snapshots stats status support tags top trash version wait";
 
 /// A reason, and the commands that it holds for.
@@ -51,7 +51,7 @@ const LEFT_OUT: [(&str, &str); 10] = [
 
 pub(super) fn only_looks(line: &str) -> bool {
     line.contains("--dry-run")
-        || line.split(' ').take(3).any(|word| LOOKS.split(' ').any(|verb| verb == word))
+        || line.split(' ').take(3).any(|word| READ_ONLY_VERBS.split(' ').any(|verb| verb == word))
 }
 
 /// From the reference, which another test keeps equal to the program.

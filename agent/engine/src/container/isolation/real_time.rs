@@ -19,9 +19,6 @@ pub(super) fn budget(resources: &Resources) -> Option<(u64, u64)> {
 
 /// Makes room for a container with these resources in the cgroup `path`. What is answered is held until its own
 /// cgroup has the budget.
-///
-/// # Errors
-/// When the host has less left.
 pub(crate) async fn make_room(
     resources: &Resources,
     path: &str,

@@ -51,9 +51,6 @@ impl Packed {
 }
 
 /// Compresses the files in `dir` that are no longer written; answers how many.
-///
-/// # Errors
-/// What the host refused. What was there can be read all the same.
 pub(crate) fn compress(dir: &Path, id: &str, layout: Layout, most: u32) -> io::Result<usize> {
     let mut done = 0;
     for number in 1..most {

@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 
 use agent_runtime::container::LogDriver;
-use container_spec::task::STACK_LABEL;
+use container_spec::task::{ONE_OFF_LABEL, STACK_LABEL};
 use serde::{Deserialize, Serialize};
 
 use crate::container::logging;
 use crate::container::record::Record;
-
-/// The label of a one-off command's container. Its value names the service whose settings it has.
-const ONE_OFF_LABEL: &str = "roadstead.one-off";
 
 /// What a task was made from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -27,9 +27,6 @@ pub struct TaskLogReader {
 
 impl TaskLogReader {
     /// Hands the lines to `sink`, merged by time. It blocks, for as long as the query follows.
-    ///
-    /// # Errors
-    /// When a file cannot be read, the engine shuts down, or the sink fails.
     pub fn read(mut self, query: &LogQuery, sink: &mut impl LogSink) -> io::Result<()> {
         let mut merge = Merge::new(&self.archive, query);
         let mut known = HashSet::new();

@@ -17,7 +17,6 @@ use crate::keeper::execution::{Entering, Execution, Gate, Running, Stage};
 use crate::keeper::protocol::{ContainerState, ErrorKind, Reply};
 use crate::keeper::stream::Streams;
 use crate::process::{ProcessError, Progress, StartError, join};
-use crate::time;
 
 /// So many further processes may live in one container.
 const MAX_LIVING: usize = 256;
@@ -167,7 +166,8 @@ impl Server {
     fn runs(&mut self, id: &str) {
         let Some(execution) = self.executions.get_mut(id) else { return };
         let pid = execution.pid;
-        let ended = Stage::Ended(Exit { code: 255, signal: None, oom_killed: false, at_ms: time::now_ms() });
+        let ended =
+            Stage::Ended(Exit { code: 255, signal: None, oom_killed: false, at_ms: wall_clock::now_ms() });
         let Stage::Joining(entering) = std::mem::replace(&mut execution.stage, ended) else { return };
         let Entering { process, joining, watch, streams, asker, .. } = *entering;
         self.poller.forget(joining.as_fd(), watch);
@@ -226,7 +226,7 @@ impl Server {
             Ok(None) => return,
             Err(_) => (255, None),
         };
-        let exit = Exit { code, signal, oom_killed: false, at_ms: time::now_ms() };
+        let exit = Exit { code, signal, oom_killed: false, at_ms: wall_clock::now_ms() };
         let container = execution.container.clone();
         match std::mem::replace(&mut execution.stage, Stage::Ended(exit.clone())) {
             Stage::Running(running) => {

@@ -13,7 +13,6 @@ use crate::keeper::attach::Sent;
 use crate::keeper::held::Phase;
 use crate::keeper::protocol::{ContainerState, Reply};
 use crate::keeper::stream::Finished;
-use crate::time;
 
 impl Server {
     pub(super) fn process_ended(&mut self, id: &str) {
@@ -45,7 +44,7 @@ impl Server {
         let Some(held) = self.containers.get_mut(id) else {
             return;
         };
-        let exit = Exit { code, signal, oom_killed: held.cgroup.oom_killed(), at_ms: time::now_ms() };
+        let exit = Exit { code, signal, oom_killed: held.cgroup.oom_killed(), at_ms: wall_clock::now_ms() };
         let Phase::Alive(alive) = std::mem::replace(&mut held.phase, Phase::Ended(exit.clone())) else {
             return;
         };

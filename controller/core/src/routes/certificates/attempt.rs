@@ -144,9 +144,6 @@ impl Attempt {
     }
 
     /// What to record before an order is placed.
-    ///
-    /// # Errors
-    /// If a rate limit forbids it.
     pub fn placing(&self, routing: &Routing, now: Timestamp) -> Result<RoutingChange, Wait> {
         let ledger = Ledger::new(routing, &self.settings, now);
         ledger.before_attempt(&self.host, Urgency::Needed).map_or(Ok(()), Err)?;
@@ -164,9 +161,6 @@ impl Attempt {
     }
 
     /// What to record before the directory is asked to validate a challenge.
-    ///
-    /// # Errors
-    /// If a rate limit forbids it.
     pub fn validating(
         &self,
         routing: &Routing,
@@ -184,9 +178,6 @@ impl Attempt {
     }
 
     /// What to record before the directory is asked to issue the certificate.
-    ///
-    /// # Errors
-    /// If a rate limit forbids it.
     pub fn finalizing(
         &self,
         routing: &Routing,

@@ -46,9 +46,6 @@ fn obstacle(state: &State, group: &Group<'_>) -> Option<String> {
 }
 
 /// The group of a cluster volume, or of a stack's volume.
-///
-/// # Errors
-/// When the cluster does not know where a volume of that name is.
 pub fn group_of<'a>(state: &State, groups: &Groups<'a>, name: &str) -> Result<Group<'a>, Option<String>> {
     let recorded = || state.volumes().find(|record| record.name == name && !name.starts_with('/'));
     let node = match state.cluster_volume(name) {

@@ -32,9 +32,6 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     /// Adds `path` and all below it as `name`, except the paths in `skip`. Only `path` itself is followed if it is a link.
     /// A path that does not exist adds nothing.
-    ///
-    /// # Errors
-    /// When something cannot be read, or it is too much.
     pub(crate) fn add(&mut self, name: &Path, path: &Path, skip: &[&Path]) -> io::Result<()> {
         let metadata = match path.metadata() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -101,9 +98,6 @@ impl Snapshot {
     }
 
     /// The archive, and the first 8 bytes of the SHA-256 of each file.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
     pub(crate) fn pack(&self) -> io::Result<(Layer, BTreeMap<String, u64>)> {
         let level =
             if self.bytes > MAX_WELL_COMPRESSED_BYTES { Compression::fast() } else { Compression::default() };

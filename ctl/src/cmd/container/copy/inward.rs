@@ -50,7 +50,7 @@ pub(super) async fn from_path(
     let Target { directory, name } = rules::target(source, &path, found).map_err(|reason| {
         CommandError::new(
             Kind::Invalid,
-            format!("{container}:{}: {reason}", crate::archive::printable(&path)),
+            format!("{container}:{}: {reason}", safe_text::printable_path(&path)),
         )
     })?;
     let (pieces, archive) = mpsc::channel(QUEUE);

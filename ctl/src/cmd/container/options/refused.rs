@@ -225,9 +225,6 @@ impl<L: List> clap::FromArgMatches for Refused<L> {
 
 impl<L: List> Refused<L> {
     /// The first of them as an error.
-    ///
-    /// # Errors
-    /// When one was given.
     pub(in crate::cmd) fn check(&self) -> Result<(), CommandError> {
         match self.given.first() {
             Some(Refusal { name, form, reason, .. }) => {

@@ -39,9 +39,6 @@ pub(in crate::cmd) struct Shared {
 
 impl Shared {
     /// Changes what was named.
-    ///
-    /// # Errors
-    /// When the value of a flag is invalid.
     pub(in crate::cmd) fn change(
         &self,
         container: &mut ContainerSpec,

@@ -40,9 +40,6 @@ impl Package {
 }
 
 /// All packages in a directory.
-///
-/// # Errors
-/// When it cannot be read, or has none of the agent.
 pub(super) fn list(directory: &Path) -> Result<Vec<Package>, CommandError> {
     let refused = |why: String| {
         CommandError::new(

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use container_spec::task::{ONE_OFF_LABEL, ONE_OFF_START_LABEL};
 use proto::v1::{
     ContainerSpec, CreateServiceRequest, GetServiceRequest, ListTasksRequest, RemoveServiceRequest,
     ServiceSpec, Task, TaskOptions, TaskState, UpdateServiceRequest,
@@ -12,24 +13,19 @@ use tonic::Code;
 use crate::client::Control;
 use crate::error::{CommandError, Kind};
 
-/// The container label that asks for a one-off job; its value names the service.
-const LABEL: &str = "roadstead.one-off";
-/// The label of the job that names the task to start.
-const START_LABEL: &str = "roadstead.one-off.start";
-
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The request for a one-off job of `service`. What `overrides` leaves empty is as in the service.
 pub(super) fn request(service: &str, overrides: ContainerSpec, options: TaskOptions) -> ServiceSpec {
-    let labels = [(LABEL.to_owned(), service.to_owned())].into();
+    let labels = [(ONE_OFF_LABEL.to_owned(), service.to_owned())].into();
     let container = ContainerSpec { labels, ..overrides };
     ServiceSpec { container: Some(container), options: Some(options), ..ServiceSpec::default() }
 }
 
 /// Whether this service is the job of a one-off command.
 pub(crate) fn is_one_off(spec: &ServiceSpec) -> bool {
-    spec.labels.contains_key(LABEL)
+    spec.labels.contains_key(ONE_OFF_LABEL)
 }
 
 /// A one-off job in the cluster.
@@ -81,7 +77,7 @@ impl Job {
         let request = GetServiceRequest { service: self.id.clone() };
         let job = self.control.get_service(request).await?.into_inner().service.unwrap_or_default();
         let mut spec = job.spec.clone().unwrap_or_default();
-        spec.labels.insert(START_LABEL.to_owned(), task.id.clone());
+        spec.labels.insert(ONE_OFF_START_LABEL.to_owned(), task.id.clone());
         let request = UpdateServiceRequest {
             spec: Some(spec),
             no_resolve_image: true,

@@ -72,7 +72,7 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
 }
 
 /// One object with those fields of several that say something; a later field wins.
-pub(super) fn merged(parts: impl IntoIterator<Item = Value>) -> Value {
+pub(crate) fn merged(parts: impl IntoIterator<Item = Value>) -> Value {
     let fields = parts.into_iter().filter_map(|part| match pruned(part) {
         Value::Object(fields) => Some(fields),
         _ => None,
@@ -138,7 +138,7 @@ fn some<N: PartialEq + Default + Into<u64>>(number: N) -> Option<u64> {
 }
 
 /// Without fields that say nothing.
-pub(super) fn pruned(value: Value) -> Value {
+pub(crate) fn pruned(value: Value) -> Value {
     let says = |value: &Value| match value {
         Value::Null | Value::Bool(false) => false,
         Value::String(text) => !text.is_empty(),

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::spec::{merged, pruned};
 
 /// All options that are set.
-pub(super) fn show(options: &TaskOptions) -> Value {
+pub(crate) fn show(options: &TaskOptions) -> Value {
     let TaskOptions {
         health,
         mounts,

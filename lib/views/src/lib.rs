@@ -1,9 +1,13 @@
 //! Objects as users see them: one struct for each, whose fields are the JSON for programs and whose cells are a row of
 //! a table. They are written by hand, so that the output stays stable when the wire format grows.
+#![forbid(unsafe_code)]
 
-use proto::v1;
+use proto::v1::service_spec::Mode;
+use proto::v1::{self, Service, ServiceSpec};
 use serde::Serialize;
 use serde_json::Value;
+
+use port::ports;
 
 mod cluster;
 mod container;
@@ -19,7 +23,6 @@ mod space;
 mod spec;
 pub mod stack;
 pub mod status;
-mod text;
 pub mod time;
 mod usage;
 pub mod volume;
@@ -30,12 +33,11 @@ pub use file::FileRow;
 pub use host::{DigestRow, HistoryRow, ImageRow, VariantRow, short_digest};
 pub use named::event;
 pub use network::NetworkRow;
-use port::ports;
 pub use port::{PortRow, protocol};
 pub use route::RouteRow;
+pub use safe_text::printable;
 pub use space::{ContainerSpaceRow, ImageSpaceRow, SpaceRow, VolumeSpaceRow};
 pub use spec::specification;
-pub use text::printable;
 pub use usage::{ClusterUsageRow, UsageRow};
 pub use volume::VolumeRow;
 
@@ -178,7 +180,7 @@ impl From<&v1::Service> for ServiceRow {
 
 /// Why the last run of a job failed, if the service is a job and it did.
 pub fn last_run_error(service: &v1::Service) -> Option<&str> {
-    let convergence = service.convergence.as_ref().filter(|_| crate::follow::is_job(service))?;
+    let convergence = service.convergence.as_ref().filter(|_| is_job(service))?;
     (convergence.state() == v1::convergence::State::Failed).then_some(&convergence.message)
 }
 
@@ -414,6 +416,12 @@ pub fn bytes(count: u64) -> String {
         Some((unit, size)) => format!("{:.2} {unit}", count as f64 / size as f64),
         None => format!("{count} B"),
     }
+}
+
+/// Whether its tasks are meant to end.
+pub fn is_job(service: &Service) -> bool {
+    let mode = service.spec.as_ref().map(ServiceSpec::mode);
+    matches!(mode, Some(Mode::ReplicatedJob | Mode::GlobalJob))
 }
 
 #[cfg(test)]

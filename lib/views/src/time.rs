@@ -1,12 +1,6 @@
 //! Times for people ("3m ago") and for programs (RFC 3339).
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-/// Milliseconds since the Unix epoch, now.
-pub fn now_ms() -> u64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
-}
+pub use wall_clock::now_ms;
 
 /// The age of a moment, for people: "12s", "3m", "5h", "2d".
 pub fn age(at_ms: u64, now_ms: u64) -> String {

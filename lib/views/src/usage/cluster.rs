@@ -4,7 +4,7 @@ use proto::v1::{UsageFigures, UsageKind, UsagePoint};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::view::{Named, Row, bytes, printable, short, time};
+use crate::{Named, Row, bytes, printable, short, time};
 
 const UNKNOWN: &str = "--";
 

@@ -65,7 +65,7 @@ impl Named for VolumeRow {
 }
 
 /// `key=value,...`
-pub(super) fn listed(labels: &Value) -> String {
+pub(crate) fn listed(labels: &Value) -> String {
     let pairs = labels.as_object().into_iter().flatten();
     let pairs = pairs.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()));
     pairs.collect::<Vec<_>>().join(",")

@@ -99,7 +99,7 @@ fn merged(ports: &[v1::PublishedPort]) -> Vec<v1::PublishedPort> {
 }
 
 /// Published ports in a cell: `8080:80/tcp, 127.0.0.1:53:53/udp`.
-pub(super) fn ports(ports: &[v1::PublishedPort]) -> String {
+pub(crate) fn ports(ports: &[v1::PublishedPort]) -> String {
     let one = |port: &v1::PublishedPort| {
         let published = row(port.published, port.count);
         let target = row(port.target, port.count);
