@@ -46,7 +46,7 @@ pub fn parse(text: &str, now_ns: u64) -> Result<u64, String> {
 /// With the notation of durations.
 pub fn age(text: &str) -> Result<Duration, String> {
     let spelled_out = || Duration::try_from(text.parse::<SignedDuration>().ok()?).ok();
-    notation::duration(text).or_else(|error| spelled_out().ok_or(error))
+    notation::duration(text).or_else(|error| spelled_out().ok_or(error)).map_err(Into::into)
 }
 
 /// `1700000000` or `1700000000.123456789`; the inner `None` is too much.

@@ -74,8 +74,8 @@ pub(crate) fn matches(tree: &Tree, selection: &Selection) -> Result<Vec<Match>> 
         };
         paths = paths.iter().flat_map(|path| names(path).into_iter().map(|name| join(path, &name))).collect();
     }
-    let include = Patterns::new(&selection.include).map_err(Invalid::Pattern)?;
-    let exclude = Patterns::new(&selection.exclude).map_err(Invalid::Pattern)?;
+    let include = Patterns::new(&selection.include).map_err(|error| Invalid::Pattern(error.into()))?;
+    let exclude = Patterns::new(&selection.exclude).map_err(|error| Invalid::Pattern(error.into()))?;
     let mut all = Vec::new();
     for written in &paths {
         let (parent, name) = split(written);

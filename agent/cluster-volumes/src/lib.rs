@@ -50,6 +50,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
+safe_text::message_error! {
+    /// Why a task cannot mount one of its volumes on this node.
+    VolumeNotReady
+}
+
 /// The largest message of a backup call.
 const MAX_BACKUP_MESSAGE_BYTES: usize = 64 << 20;
 
@@ -371,7 +376,7 @@ impl ClusterVolumes {
         needed: &[String],
         mounts: &[Mount],
         slot: Option<&Slot>,
-    ) -> Result<(), String> {
+    ) -> Result<(), VolumeNotReady> {
         let is_of_slot = |stored: &Stored| {
             let owner = stored.config.labels.get(SLOT_LABEL).and_then(|label| label.split_once(':'));
             owner.zip(slot).is_some_and(|((owner, _), slot)| owner == slot.name)

@@ -9,23 +9,24 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::Channel;
 
 use super::Identity;
-use crate::{server, tls};
+use crate::server;
+use crate::tls::{self, ConnectError};
 
 /// The name in every node's certificate, whatever its address is.
 const NODE_NAME: &str = "node.roadstead";
 
 /// Connects to the node with this ID, and to no other.
-pub async fn dial(identity: &Identity, node_id: &str, address: &str) -> Result<Channel, String> {
+pub async fn dial(identity: &Identity, node_id: &str, address: &str) -> Result<Channel, ConnectError> {
     tls::bulk_channel(connect(identity, node_id, address).await?)
         .await
-        .map_err(|error| format!("HTTP/2: {error}"))
+        .map_err(|error| format!("HTTP/2: {error}").into())
 }
 
 pub async fn connect(
     identity: &Identity,
     node_id: &str,
     address: &str,
-) -> Result<TlsStream<TcpStream>, String> {
+) -> Result<TlsStream<TcpStream>, ConnectError> {
     let config = identity.client_config().map_err(|error| error.to_string())?;
     let at = |address: String| {
         let config = Arc::clone(&config);
@@ -52,5 +53,5 @@ pub async fn connect(
     let is_behind_nat = ways.is_some_and(|ways| ways.is_outbound_only || ways.public.is_some());
     dial::first(attempts, is_behind_nat)
         .await
-        .map_err(|error| format!("cannot reach it at {address}: {error}"))
+        .map_err(|error| format!("cannot reach it at {address}: {error}").into())
 }

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use tonic::transport::Channel;
 
 use super::{Identity, IdentityError};
+use crate::tls::ConnectError;
 
 /// Why an identity could not be kept or read back.
 #[derive(Debug, thiserror::Error)]
@@ -117,13 +118,13 @@ impl Store {
     ///
     /// # Errors
     /// In words, why that failed.
-    pub async fn connect(&self) -> Result<Channel, String> {
+    pub async fn connect(&self) -> Result<Channel, ConnectError> {
         let store = self.clone();
         let loaded = tokio::task::spawn_blocking(move || store.load()).await;
         let identity = loaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         let identity = identity.ok_or("this node has not joined a cluster")?;
         let stream = identity.dial().await.map_err(|error| error.to_string())?;
-        crate::tls::channel(stream).await.map_err(|error| error.to_string())
+        crate::tls::channel(stream).await.map_err(|error| error.to_string()).map_err(Into::into)
     }
 }
 

@@ -16,6 +16,11 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 
+safe_text::message_error! {
+    /// No gRPC connection to a controller or to another node could be made.
+    ConnectError
+}
+
 /// The name in every controller's certificate, whatever its address is.
 pub const CONTROLLER_NAME: &str = "controller.roadstead";
 

@@ -74,6 +74,11 @@ pub use self::unpack::{ArchiveEntry, ArchiveName, ArchiveReader, EntryKind, attr
 pub use self::unpack::{Limits, UnpackError, Unpacked, unpack, unpack_main};
 pub use self::variant::VariantKind;
 
+safe_text::message_error! {
+    /// An archive that cannot be decompressed.
+    ArchiveError
+}
+
 mod backup;
 mod blob_writer;
 mod build_cache;
@@ -119,8 +124,8 @@ mod variant;
 /// An archive that arrives piece by piece, as a stream without its compression. For a thread that may block.
 pub fn plain_archive(
     pieces: tokio::sync::mpsc::Receiver<Option<bytes::Bytes>>,
-) -> Result<Box<dyn std::io::BufRead>, String> {
-    load::plain(load::Received::new(pieces), &unpack::Limits::default())
+) -> Result<Box<dyn std::io::BufRead>, ArchiveError> {
+    load::plain(load::Received::new(pieces), &unpack::Limits::default()).map_err(Into::into)
 }
 
 /// Images that are pulled side by side.

@@ -23,6 +23,11 @@ use super::Files;
 use super::addresses::Addresses;
 use crate::Options;
 
+safe_text::message_error! {
+    /// The controller has refused the options of `--controller-arg`.
+    InvalidOptions
+}
+
 /// Where the program is looked for, from the agent's own directory: the agent's package has a copy of the same version.
 const PROGRAMS: [&str; 2] = ["../libexec/roadstead/controller", "controller"];
 /// Replaying a long log can take longer; the controller is then left to go on.
@@ -89,7 +94,7 @@ impl Controller {
     }
 
     /// Has the program parse the user's options, so that a typing error stops no running controller.
-    pub async fn check_options(&self) -> Result<(), String> {
+    pub async fn check_options(&self) -> Result<(), InvalidOptions> {
         if self.options.is_empty() {
             return Ok(());
         }
@@ -106,7 +111,7 @@ impl Controller {
             command.args(&self.options).arg("--help").output().await.map_err(|error| error.to_string())?;
         let message = String::from_utf8_lossy(&output.stderr);
         let reason = message.lines().next().unwrap_or_default().trim_start_matches("error: ");
-        if output.status.success() { Ok(()) } else { Err(reason.to_owned()) }
+        if output.status.success() { Ok(()) } else { Err(reason.into()) }
     }
 
     /// Whether this node has a cluster's state or keys.

@@ -114,6 +114,6 @@ impl Controllers for Swarm {
     }
 
     fn connect(&self) -> BoxFuture<'_, Result<Channel, String>> {
-        Box::pin(self.0.parts.store.connect())
+        Box::pin(async { Ok(self.0.parts.store.connect().await?) })
     }
 }

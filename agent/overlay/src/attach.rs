@@ -102,7 +102,7 @@ impl Membership {
     }
 
     async fn client(&self) -> Result<MembershipClient, String> {
-        self.store.connect().await.map(MembershipClient::new)
+        self.store.connect().await.map(MembershipClient::new).map_err(Into::into)
     }
 }
 

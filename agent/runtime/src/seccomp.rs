@@ -28,6 +28,11 @@ use table::Table;
 
 use crate::capabilities::CapSet;
 
+safe_text::message_error! {
+    /// A user's seccomp profile that cannot be compiled.
+    InvalidProfile
+}
+
 /// What profiles call this host's architecture.
 pub const NATIVE: Arch = Table::NATIVE.arch();
 /// What they call that of its 32-bit programs.
@@ -40,8 +45,8 @@ pub fn default_filter(capabilities: CapSet) -> Result<Vec<Instruction>, ProfileE
 }
 
 /// Whether a filter of the specification can be made.
-pub fn check(profile: &oci_spec::runtime::LinuxSeccomp) -> Result<(), String> {
-    custom::filter(profile).map(drop)
+pub fn check(profile: &oci_spec::runtime::LinuxSeccomp) -> Result<(), InvalidProfile> {
+    custom::filter(profile).map(drop).map_err(Into::into)
 }
 
 /// Compiled filters by capability set.

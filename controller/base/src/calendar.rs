@@ -1,18 +1,17 @@
 //! What the schedule of a job means: an expression as cron has it, in a time zone. Only the leader works out times, and
 //! writes them down, since the rules of time zones differ from one version of this program to the next.
 
+use container_spec::ParseError;
 use controller_core::{Change, Command, Schedule, State, Timestamp};
-use croner::{
-    Cron,
-    parser::{CronParser, Seconds, Year},
-};
+use croner::Cron;
+use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 /// Checks that there is such a time.
-pub fn check(schedule: &Schedule) -> Result<(), String> {
+pub fn check(schedule: &Schedule) -> Result<(), ParseError> {
     match next(&cron(schedule)?, zone(schedule)?, Timestamp::default()) {
         Some(_) => Ok(()),
-        None => Err(format!("the schedule {:?} never matches", schedule.cron)),
+        None => Err(format!("the schedule {:?} never matches", schedule.cron).into()),
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn size(kind: FileKind, value: &[u8]) -> Result<u32, SpecError> {
 /// Refuses a template that no agent could fill in.
 pub(crate) fn check_template(value: &[u8]) -> Result<(), SpecError> {
     let text = std::str::from_utf8(value).map_err(|_| "a template must be text".to_owned());
-    let read = text.and_then(|text| template::Template::of_file(text).map(drop));
+    let read = text.and_then(|text| template::Template::of_file(text).map(drop).map_err(Into::into));
     read.map_err(|rule| SpecError { field: "value".to_owned(), rule })
 }
 

@@ -8,6 +8,11 @@ use crate::object::{Availability, DISK_FULL, Node, NodeStatus};
 use crate::resources::{Bytes, Cores};
 use crate::spec::{Constraint, PublishedPort};
 
+safe_text::message_error! {
+    /// Why tasks or data cannot go where they are wanted, and what to do about it.
+    PlacementError
+}
+
 /// Why one node cannot take a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {

@@ -97,7 +97,8 @@ async fn through(
     };
     let admitted = within(ControllerEntryClient::new(channel).admit(request)).await?;
     let member = member_config(token, &admitted, &key)?;
-    let channel = tls::controller(address, member).await.map_err(JoinError::Unavailable)?;
+    let channel =
+        tls::controller(address, member).await.map_err(|error| JoinError::Unavailable(error.into()))?;
     let keys = within(ControllerEntryClient::new(channel).get_keys(GetKeysRequest {})).await?;
     let authority: Authority =
         serde_json::from_slice(&keys.authority).map_err(|error| JoinError::Answer(error.to_string()))?;

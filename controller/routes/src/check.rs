@@ -93,9 +93,11 @@ fn file_problem(ca: &Ca, state: &State, route: &Route) -> Option<String> {
         Some(format!("cannot use {kind} {name}: {why}"))
     };
     let options = &route.options;
-    problem(FileKind::Secret, options.basic_auth.as_ref().map(|auth| &auth.secret), check_users)
-        .or_else(|| problem(FileKind::Secret, options.task_tls.ca_secret.as_ref(), has_certificate))
-        .or_else(|| problem(FileKind::Config, options.maintenance_page.as_ref(), |_| Ok(())))
+    problem(FileKind::Secret, options.basic_auth.as_ref().map(|auth| &auth.secret), |users| {
+        Ok(check_users(users)?)
+    })
+    .or_else(|| problem(FileKind::Secret, options.task_tls.ca_secret.as_ref(), has_certificate))
+    .or_else(|| problem(FileKind::Config, options.maintenance_page.as_ref(), |_| Ok(())))
 }
 
 fn has_certificate(text: &str) -> Result<(), String> {

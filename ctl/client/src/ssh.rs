@@ -5,6 +5,7 @@ use std::net::Ipv6Addr;
 use std::process::Stdio;
 use std::str::FromStr;
 
+use container_spec::ParseError;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::task::JoinHandle;
@@ -29,9 +30,9 @@ pub struct Destination {
 }
 
 impl FromStr for Destination {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let wrong =
             || format!("{text:?} is not an ssh destination: write [USER@]HOST or ssh://[USER@]HOST[:PORT]");
         let is_name = |name: &str| {
@@ -51,7 +52,7 @@ impl FromStr for Destination {
         let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         let host = inner.filter(|inner| is_ipv6(inner)).unwrap_or(host);
         if !(is_name(host) || is_ipv6(host)) || !user.is_none_or(is_name) {
-            return Err(wrong());
+            return Err(wrong().into());
         }
         Ok(Self { user: user.map(str::to_owned), host: host.to_owned(), port })
     }

@@ -188,7 +188,7 @@ fn unreadable(file: &Path, error: &std::io::Error) -> CommandError {
 
 fn url(text: &str) -> Result<Destination, String> {
     if text.starts_with(ssh::SCHEME) {
-        text.parse()
+        Ok(text.parse()?)
     } else {
         Err("expected ssh://[USER@]HOST[:PORT]".to_owned())
     }

@@ -31,12 +31,12 @@ enum Token {
 
 impl Patterns {
     /// Of the text of a file: a pattern a line, without comments and empty lines.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, PatternError> {
         Self::new(without_comments(text))
     }
 
     /// Of patterns one by one.
-    pub fn new(patterns: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, String> {
+    pub fn new(patterns: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, PatternError> {
         let mut all = Vec::new();
         for pattern in patterns {
             let whole = pattern.as_ref().trim();
@@ -46,7 +46,7 @@ impl Patterns {
             };
             let clean = clean(text);
             match clean.as_str() {
-                "" if takes_back => return Err("illegal exclusion pattern: \"!\"".to_owned()),
+                "" if takes_back => return Err("illegal exclusion pattern: \"!\"".into()),
                 "" => {}
                 clean => {
                     let tokens = tokens(clean).ok_or_else(|| format!("syntax error in pattern {whole:?}"))?;
@@ -203,6 +203,11 @@ fn go_on(tokens: &[Token], places: &mut [bool], at_name: bool) {
             places[place + 1] = true;
         }
     }
+}
+
+safe_text::message_error! {
+    /// A pattern that is malformed.
+    PatternError
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use sigstore_verify::trust_root::{SIGSTORE_PRODUCTION_TRUSTED_ROOT, TrustedRoot}
 use sigstore_verify::types::{Bundle, DerCertificate, Sha256Hash};
 use sigstore_verify::{VerificationPolicy, Verifier};
 
-use crate::{NO_MATCHING_KEY, Signature, provider};
+use crate::{KeyError, NO_MATCHING_KEY, Signature, provider};
 
 const CERTIFICATE_ANNOTATION: &str = "dev.sigstore.cosign/certificate";
 const LOG_ANNOTATION: &str = "dev.sigstore.cosign/bundle";
@@ -19,11 +19,11 @@ const MAX_ROOT_BYTES: usize = 64 << 10;
 ///
 /// # Errors
 /// Why it cannot be used.
-pub fn check_trusted_root(text: &str) -> Result<(), String> {
+pub fn check_trusted_root(text: &str) -> Result<(), KeyError> {
     if text.len() > MAX_ROOT_BYTES {
-        return Err(format!("a trusted root may have at most {MAX_ROOT_BYTES} bytes"));
+        return Err(format!("a trusted root may have at most {MAX_ROOT_BYTES} bytes").into());
     }
-    verifier(text).map(drop)
+    verifier(text).map(drop).map_err(Into::into)
 }
 
 fn verifier(trusted_root: &str) -> Result<Verifier, String> {

@@ -19,6 +19,11 @@ use sigstore_verify::types::{DerPublicKey, SignatureBytes, dsse};
 
 pub use self::keyless::check_trusted_root;
 
+safe_text::message_error! {
+    /// A public key or a trusted root that cannot be read.
+    KeyError
+}
+
 /// Signatures of one image that are looked at.
 pub const MAX_SIGNATURES: usize = 64;
 const MAX_KEY_BYTES: usize = 8192;
@@ -47,17 +52,17 @@ pub struct Verified {
 }
 
 /// Reads a public key in PEM, as `cosign generate-key-pair` writes it.
-pub fn public_key(pem: &str) -> Result<Signer, String> {
+pub fn public_key(pem: &str) -> Result<Signer, KeyError> {
     if pem.contains("PRIVATE KEY") {
-        return Err("this is a private key; give the public one, usually cosign.pub".to_owned());
+        return Err("this is a private key; give the public one, usually cosign.pub".into());
     }
     let der = (pem.len() <= MAX_KEY_BYTES).then(|| DerPublicKey::from_pem(pem).ok()).flatten();
     let der = der.ok_or("expected a public key in PEM, such as cosign.pub")?;
     if pem.matches("-----BEGIN").count() > 1 {
-        return Err("it has several keys; give each in a file of its own".to_owned());
+        return Err("it has several keys; give each in a file of its own".into());
     }
     if !VerificationKey::from_spki(&der).is_ok_and(|key| provider::algorithm(key.scheme()).is_some()) {
-        return Err("the key must be ECDSA P-256 or P-384, Ed25519, or RSA of 2048 bits or more".to_owned());
+        return Err("the key must be ECDSA P-256 or P-384, Ed25519, or RSA of 2048 bits or more".into());
     }
     Ok(Signer::Key { pem: der.to_pem(), fingerprint: hex::encode(provider::sha256(der.as_bytes())) })
 }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ParseError;
 use crate::settings::{self, Amount, Seconds, Settings};
 
 const KEYS: [&str; 12] = [
@@ -88,9 +89,9 @@ impl Autoscale {
 }
 
 impl FromStr for Autoscale {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let settings = Settings::read(text, &KEYS)?;
         let max = settings.get("max", settings::count)?;
         let policy = Self {
@@ -105,27 +106,27 @@ impl FromStr for Autoscale {
         };
         let has_target = ["cpu", "rps", "concurrency", "metric"].iter().any(|key| settings.has(key));
         if max.is_none() && (has_target || policy.min > 0) {
-            return Err("max is missing; write for example min=2,max=20,cpu=70%".to_owned());
+            return Err("max is missing; write for example min=2,max=20,cpu=70%".into());
         }
         if policy.max < policy.min.max(1) {
-            return Err(format!("max must be at least {}, not {}", policy.min.max(1), policy.max));
+            return Err(format!("max must be at least {}, not {}", policy.min.max(1), policy.max).into());
         }
         if !has_target && policy.max > policy.min.max(1) {
-            return Err("there is nothing to scale by; add cpu, rps, concurrency or metric".to_owned());
+            return Err("there is nothing to scale by; add cpu, rps, concurrency or metric".into());
         }
         if policy.scale_down_delay < MIN_SCALE_DOWN_DELAY {
-            return Err(format!("scale-down-delay must be at least {MIN_SCALE_DOWN_DELAY}"));
+            return Err(format!("scale-down-delay must be at least {MIN_SCALE_DOWN_DELAY}").into());
         }
         Ok(policy)
     }
 }
 
-fn target(text: &str) -> Result<Amount, String> {
+fn target(text: &str) -> Result<Amount, ParseError> {
     let amount: Amount = text.parse()?;
-    if amount.get() > 0.0 { Ok(amount) } else { Err("must be at least 0.001".to_owned()) }
+    if amount.get() > 0.0 { Ok(amount) } else { Err("must be at least 0.001".into()) }
 }
 
-fn cpu(text: &str) -> Result<Cpu, String> {
+fn cpu(text: &str) -> Result<Cpu, ParseError> {
     if let Some(percent) = text.strip_suffix('%') {
         return target(percent.trim_end()).map(Cpu::Percent);
     }
@@ -133,11 +134,12 @@ fn cpu(text: &str) -> Result<Cpu, String> {
         Ok(cores) if cores.get() <= MAX_CORES => Ok(Cpu::Cores(cores)),
         _ => Err(format!(
             "expected a percentage such as 70%, or up to {MAX_CORES} cores such as 0.5, not {text:?}"
-        )),
+        )
+        .into()),
     }
 }
 
-fn metric(settings: &Settings) -> Result<Option<Metric>, String> {
+fn metric(settings: &Settings) -> Result<Option<Metric>, ParseError> {
     if !KEYS.iter().any(|key| key.starts_with("metric") && settings.has(key)) {
         return Ok(None);
     }
@@ -145,24 +147,24 @@ fn metric(settings: &Settings) -> Result<Option<Metric>, String> {
         let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:".contains(&byte));
         is_name
             .then(|| text.to_owned())
-            .ok_or_else(|| format!("expected a name without labels, not {text:?}"))
+            .ok_or_else(|| format!("expected a name without labels, not {text:?}").into())
     };
     let port = |text: &str| {
         text.parse()
             .ok()
             .filter(|port| *port != 0)
-            .ok_or_else(|| format!("expected 1 to 65535, not {text:?}"))
+            .ok_or_else(|| format!("expected 1 to 65535, not {text:?}").into())
     };
     let path = |text: &str| {
         let is_path = text.starts_with('/') && text.bytes().all(|byte| byte.is_ascii_graphic());
         is_path
             .then(|| text.to_owned())
-            .ok_or_else(|| format!("expected a path such as /metrics, not {text:?}"))
+            .ok_or_else(|| format!("expected a path such as /metrics, not {text:?}").into())
     };
     let is_shared = |text: &str| match text.to_ascii_lowercase().as_str() {
         "sum" => Ok(false),
         "max" => Ok(true),
-        _ => Err(format!("expected sum or max, not {text:?}")),
+        _ => Err(format!("expected sum or max, not {text:?}").into()),
     };
     let missing = |key: &str| {
         format!("{key} is missing; write for example metric=jobs,metric-target=10,metric-port=9090")

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ParseError;
 use crate::settings::{self, Amount, Seconds, Settings};
 
 const KEYS: [&str; 4] = ["replicas", "max-error-rate", "min-requests", "duration"];
@@ -32,15 +33,15 @@ pub struct Analysis {
 }
 
 impl FromStr for Canary {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let starts_with_count = text.split(',').next().is_some_and(|first| !first.contains('='));
         let key = if starts_with_count { "replicas=" } else { "" };
         let settings = Settings::read(&format!("{key}{text}"), &KEYS)?;
         let replicas = settings.get("replicas", settings::count)?.unwrap_or(1);
         if replicas == 0 {
-            return Err("replicas must be at least 1".to_owned());
+            return Err("replicas must be at least 1".into());
         }
         let analysis = match settings.get("max-error-rate", percent)? {
             Some(max_error_percent) => Some(Analysis {
@@ -49,7 +50,7 @@ impl FromStr for Canary {
                 duration: settings.get("duration", str::parse)?.unwrap_or(DURATION),
             }),
             None if settings.has("min-requests") || settings.has("duration") => {
-                return Err("min-requests and duration need a limit such as max-error-rate=5%".to_owned());
+                return Err("min-requests and duration need a limit such as max-error-rate=5%".into());
             }
             None => None,
         };
@@ -58,12 +59,12 @@ impl FromStr for Canary {
 }
 
 /// The sign is required, because 0.5 could mean a half or half a percent.
-fn percent(text: &str) -> Result<Amount, String> {
+fn percent(text: &str) -> Result<Amount, ParseError> {
     let number = text.strip_suffix('%').or((text == "0").then_some(text));
     let percent = number.and_then(|number| number.trim_end().parse::<Amount>().ok());
     percent
         .filter(|percent| percent.get() <= 100.0)
-        .ok_or_else(|| format!("expected a percentage from 0% to 100%, not {text:?}"))
+        .ok_or_else(|| format!("expected a percentage from 0% to 100%, not {text:?}").into())
 }
 
 impl fmt::Display for Canary {

@@ -1,4 +1,4 @@
-//! The one error of this crate: which option is wrong, and why.
+//! The errors of this crate: which option is wrong, and why.
 
 /// An option breaks a rule.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -15,4 +15,9 @@ impl Invalid {
     pub fn new(field: &'static str, rule: impl Into<String>) -> Self {
         Invalid { field, rule: rule.into() }
     }
+}
+
+safe_text::message_error! {
+    /// A text that is not written as its notation requires. The message says what is expected.
+    ParseError
 }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ParseError;
 use crate::settings::Seconds;
 
 const DEFAULT_INTERVAL: Seconds = Seconds(300);
@@ -17,9 +18,9 @@ pub struct Follow {
 }
 
 impl FromStr for Follow {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let text = text.trim();
         if ["true", "yes", "on"].iter().any(|word| text.eq_ignore_ascii_case(word)) {
             return Ok(Self { interval: DEFAULT_INTERVAL });
@@ -30,7 +31,8 @@ impl FromStr for Follow {
         match interval.parse() {
             Ok(interval @ Seconds(1..)) if has_unit => Ok(Self { interval }),
             _ => {
-                Err(format!("expected true, off, or an interval from 1s to 7d such as 10m, not {text:.40?}"))
+                Err(format!("expected true, off, or an interval from 1s to 7d such as 10m, not {text:.40?}")
+                    .into())
             }
         }
     }

@@ -42,4 +42,4 @@ pub mod task;
 pub mod trust;
 pub mod windows;
 
-pub use error::Invalid;
+pub use error::{Invalid, ParseError};

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Invalid;
+use crate::{Invalid, ParseError};
 
 pub mod backup;
 pub mod cluster;
@@ -73,12 +73,14 @@ impl Kind {
 }
 
 impl FromStr for Kind {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let known =
             [Kind::Bind, Kind::Volume, Kind::Tmpfs, Kind::Image].into_iter().find(|kind| kind.name() == text);
-        known.ok_or_else(|| format!("mount type {text:?} is not supported; use bind, volume, tmpfs or image"))
+        known.ok_or_else(|| {
+            format!("mount type {text:?} is not supported; use bind, volume, tmpfs or image").into()
+        })
     }
 }
 
@@ -112,12 +114,14 @@ pub enum Spread {
 
 impl Spread {
     /// Reads a propagation mode; `None` is private. Every mode is recursive.
-    pub fn parse(text: &str) -> Result<Option<Self>, String> {
+    pub fn parse(text: &str) -> Result<Option<Self>, ParseError> {
         match text {
             "" | "private" | "rprivate" => Ok(None),
             "slave" | "rslave" => Ok(Some(Self::Slave)),
             "shared" | "rshared" => Ok(Some(Self::Shared)),
-            other => Err(format!("invalid propagation mode {other:?}; use rprivate, rslave or rshared")),
+            other => {
+                Err(format!("invalid propagation mode {other:?}; use rprivate, rslave or rshared").into())
+            }
         }
     }
 
@@ -226,15 +230,15 @@ impl Mount {
         Some(self.volume.driver.as_str()).filter(|driver| !["", "local", cluster::DRIVER].contains(driver))
     }
 
-    fn check_driver(&self) -> Result<(), String> {
+    fn check_driver(&self) -> Result<(), ParseError> {
         if self.plugin().is_some_and(|plugin| plugin.len() > 255 || plugin.contains(char::is_control)) {
-            return Err("the name of a volume driver is one line of at most 255 bytes".to_owned());
+            return Err("the name of a volume driver is one line of at most 255 bytes".into());
         }
         if !self.is_of_cluster() {
             return Ok(());
         }
         if self.source.is_empty() || self.volume.per_node {
-            return Err("a volume of the driver cluster needs a name, and cannot be per node".to_owned());
+            return Err("a volume of the driver cluster needs a name, and cannot be per node".into());
         }
         cluster::Options::parse(&self.volume.options).map(drop)
     }
@@ -369,7 +373,7 @@ mod tests {
         Mount { kind, source: source.into(), target: target.into(), ..Mount::default() }
     }
 
-    fn checked(mut mount: Mount) -> Result<String, String> {
+    fn checked(mut mount: Mount) -> Result<String, ParseError> {
         mount.check().map(|()| mount.target).map_err(|error| error.to_string())
     }
 

@@ -3,20 +3,22 @@
 
 use std::time::Duration;
 
+use crate::ParseError;
+
 /// In nanoseconds.
 const SECOND: u64 = 1_000_000_000;
 
 /// Reads a size such as `512m`, `1.5g`, `64 MiB` or plain bytes. Units are powers of 1024.
-pub fn size(text: &str) -> Result<u64, String> {
+pub fn size(text: &str) -> Result<u64, ParseError> {
     size_in(text, 1024)
 }
 
 /// Reads a size whose `k`, `m` and `g` are powers of 1000, as Docker has it for log files. `MiB` is still binary.
-pub fn decimal_size(text: &str) -> Result<u64, String> {
+pub fn decimal_size(text: &str) -> Result<u64, ParseError> {
     size_in(text, 1000)
 }
 
-fn size_in(text: &str, kilo: u64) -> Result<u64, String> {
+fn size_in(text: &str, kilo: u64) -> Result<u64, ParseError> {
     let wrong = || format!("{text:?} is not a size; expected for example 64m or 1.5g");
     let lower = text.to_ascii_lowercase();
     let (number, unit) = split_number(&lower).ok_or_else(wrong)?;
@@ -30,21 +32,21 @@ fn size_in(text: &str, kilo: u64) -> Result<u64, String> {
         "g" => 3,
         "t" => 4,
         "p" => 5,
-        _ => return Err(wrong()),
+        _ => return Err(wrong().into()),
     };
-    scaled(number, base.pow(power)).ok_or_else(|| format!("{text} is too large"))
+    scaled(number, base.pow(power)).ok_or_else(|| format!("{text} is too large").into())
 }
 
 /// Reads a size, or -1 for no limit.
-pub fn size_or_unlimited(text: &str) -> Result<i64, String> {
+pub fn size_or_unlimited(text: &str) -> Result<i64, ParseError> {
     if text == "-1" {
         return Ok(-1);
     }
-    i64::try_from(size(text)?).map_err(|_| format!("{text} is too large"))
+    i64::try_from(size(text)?).map_err(|_| format!("{text} is too large").into())
 }
 
 /// Reads a duration such as `30s`, `1.5s`, `1m30s` or `2d`. Only `0` needs no unit.
-pub fn duration(text: &str) -> Result<Duration, String> {
+pub fn duration(text: &str) -> Result<Duration, ParseError> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
@@ -64,7 +66,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
             "h" => 3_600 * SECOND,
             "d" => 86_400 * SECOND,
             "w" => 7 * 86_400 * SECOND,
-            _ => return Err(wrong()),
+            _ => return Err(wrong().into()),
         };
         let sum = scaled(number, scale).and_then(|part| nanoseconds.checked_add(part));
         nanoseconds = sum.ok_or_else(|| format!("{text} is too long"))?;
@@ -96,15 +98,15 @@ fn scaled(number: &str, unit: u64) -> Option<u64> {
 
 /// Reads a number of cores such as `0.5` into billionths of a core.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range was just checked")]
-pub fn cpus(text: &str) -> Result<u64, String> {
+pub fn cpus(text: &str) -> Result<u64, ParseError> {
     match text.parse::<f64>() {
         Ok(cores) if (0.001..=100_000.0).contains(&cores) => Ok((cores * 1e9).round() as u64),
-        _ => Err(format!("{text:?} is not a number of cores; expected for example 0.5 or 2")),
+        _ => Err(format!("{text:?} is not a number of cores; expected for example 0.5 or 2").into()),
     }
 }
 
 /// The fields of a line: a field in double quotes may have commas, and two quotes for one.
-pub fn fields(text: &str) -> Result<Vec<String>, String> {
+pub fn fields(text: &str) -> Result<Vec<String>, ParseError> {
     let mut fields = vec![String::new()];
     let mut quoted = false;
     let mut letters = text.chars().peekable();
@@ -117,12 +119,12 @@ pub fn fields(text: &str) -> Result<Vec<String>, String> {
             }
             '"' if quoted => quoted = false,
             '"' if field.is_empty() => quoted = true,
-            '"' => return Err(format!("bare '\"' in {text:?}: quote the whole field")),
+            '"' => return Err(format!("bare '\"' in {text:?}: quote the whole field").into()),
             ',' if !quoted => fields.push(String::new()),
             other => field.push(other),
         }
     }
-    if quoted { Err(format!("a '\"' without its end in {text:?}")) } else { Ok(fields) }
+    if quoted { Err(format!("a '\"' without its end in {text:?}").into()) } else { Ok(fields) }
 }
 
 #[cfg(test)]

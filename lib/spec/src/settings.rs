@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::notation;
+use crate::{ParseError, notation};
 
 /// Stands in place of a policy to remove it.
 pub const OFF: &str = "off";
@@ -26,21 +26,21 @@ pub(crate) struct Settings(BTreeMap<String, String>);
 
 impl Settings {
     /// Keys may be in any case, and have `_` for `-`.
-    pub(crate) fn read(text: &str, keys: &[&str]) -> Result<Self, String> {
+    pub(crate) fn read(text: &str, keys: &[&str]) -> Result<Self, ParseError> {
         let mut settings = BTreeMap::new();
         for setting in text.split(',').map(str::trim).filter(|setting| !setting.is_empty()) {
             if setting.len() > MAX_SETTING_BYTES {
-                return Err(format!("a setting may have at most {MAX_SETTING_BYTES} bytes"));
+                return Err(format!("a setting may have at most {MAX_SETTING_BYTES} bytes").into());
             }
             let Some((key, value)) = setting.split_once('=').filter(|(_, value)| !value.is_empty()) else {
-                return Err(format!("expected KEY=VALUE between commas, not {setting:?}"));
+                return Err(format!("expected KEY=VALUE between commas, not {setting:?}").into());
             };
             let key = key.trim().to_ascii_lowercase().replace('_', "-");
             if !keys.contains(&key.as_str()) {
-                return Err(format!("unknown key {key:?}; choose from {}", keys.join(", ")));
+                return Err(format!("unknown key {key:?}; choose from {}", keys.join(", ")).into());
             }
             if settings.insert(key.clone(), value.trim().to_owned()).is_some() {
-                return Err(format!("{key} is given twice"));
+                return Err(format!("{key} is given twice").into());
             }
         }
         Ok(Self(settings))
@@ -53,14 +53,18 @@ impl Settings {
     pub(crate) fn get<T>(
         &self,
         key: &str,
-        read: impl Fn(&str) -> Result<T, String>,
-    ) -> Result<Option<T>, String> {
-        self.0.get(key).map(|value| read(value).map_err(|why| format!("{key}: {why}"))).transpose()
+        read: impl Fn(&str) -> Result<T, ParseError>,
+    ) -> Result<Option<T>, ParseError> {
+        self.0
+            .get(key)
+            .map(|value| read(value).map_err(|why| format!("{key}: {why}")))
+            .transpose()
+            .map_err(Into::into)
     }
 }
 
-pub(crate) fn count(text: &str) -> Result<u32, String> {
-    text.parse().map_err(|_| format!("expected a whole number, not {text:?}"))
+pub(crate) fn count(text: &str) -> Result<u32, ParseError> {
+    text.parse().map_err(|_| format!("expected a whole number, not {text:?}").into())
 }
 
 /// A number that is not negative, stored in thousandths so that policies compare exactly.
@@ -75,13 +79,13 @@ impl Amount {
 }
 
 impl FromStr for Amount {
-    type Err = String;
+    type Err = ParseError;
 
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range was just checked")]
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         match text.parse::<f64>() {
             Ok(number) if (0.0..=MAX_AMOUNT).contains(&number) => Ok(Self((number * 1000.0).round() as u64)),
-            _ => Err(format!("expected a number such as 50 or 0.5, not {text:?}")),
+            _ => Err(format!("expected a number such as 50 or 0.5, not {text:?}").into()),
         }
     }
 }
@@ -104,12 +108,12 @@ impl Seconds {
 }
 
 impl FromStr for Seconds {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let time = notation::duration(text)?;
         let seconds = time.as_secs() + u64::from(time.subsec_nanos() > 0);
-        if seconds <= MAX_SECONDS { Ok(Self(seconds)) } else { Err("must be at most 7d".to_owned()) }
+        if seconds <= MAX_SECONDS { Ok(Self(seconds)) } else { Err("must be at most 7d".into()) }
     }
 }
 

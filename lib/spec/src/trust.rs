@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ParseError;
 use crate::image::{self, DEFAULT_DOMAIN, is_within};
 
 /// The scope of all images that no other rule covers.
@@ -77,19 +78,20 @@ pub enum Signer {
 }
 
 /// Checks a scope, and returns its one spelling: `*`, `local`, `*.DOMAIN`, or `REGISTRY[/PATH]`.
-pub fn scope(text: &str) -> Result<String, String> {
+pub fn scope(text: &str) -> Result<String, ParseError> {
     let text = text.trim().trim_end_matches("/*").trim_end_matches('/');
     let (host, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let named = host.strip_prefix("*.").filter(|_| path.is_empty()).unwrap_or(host);
     let is_host = named.contains(['.', ':']) || named == "localhost";
     match text {
         DEFAULT_SCOPE | LOCAL_SCOPE => Ok(text.to_owned()),
-        _ if host == "cluster.invalid" => Err("distributed images have the scope local".to_owned()),
+        _ if host == "cluster.invalid" => Err("distributed images have the scope local".into()),
         _ if is_host && image::parse(&format!("{named}{path}/x")).is_ok() => Ok(canonical_host(host) + path),
         _ => Err(format!(
             "{text:.100?} is not a scope: expected a registry with an optional path and no tag, such as \
              docker.io/library/alpine or ghcr.io/acme; or *.example.com, local or *"
-        )),
+        )
+        .into()),
     }
 }
 
@@ -148,14 +150,16 @@ impl Policy {
 
 impl Rule {
     /// Checks a rule that a user has written.
-    pub fn new(scope_text: &str, requirement: Requirement, warn: bool) -> Result<Self, String> {
+    pub fn new(scope_text: &str, requirement: Requirement, warn: bool) -> Result<Self, ParseError> {
         let rule = Self { scope: scope(scope_text)?, requirement, warn };
         if let Requirement::Signed(signers) = &rule.requirement {
             if rule.scope == LOCAL_SCOPE {
-                return Err("local images have no signatures; allow or deny them".to_owned());
+                return Err("local images have no signatures; allow or deny them".into());
             }
             if !(1..=MAX_SIGNERS).contains(&signers.len()) {
-                return Err(format!("a rule for signatures needs 1 to {MAX_SIGNERS} keys or identities"));
+                return Err(
+                    format!("a rule for signatures needs 1 to {MAX_SIGNERS} keys or identities").into()
+                );
             }
             signers.iter().try_for_each(Signer::validate)?;
         }
@@ -207,9 +211,9 @@ impl Signer {
         if let Self::Attestation { predicate, .. } = self { predicate } else { "" }
     }
 
-    fn validate(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), ParseError> {
         if self.predicate().len() > MAX_TEXT_BYTES {
-            return Err(format!("the type of an attestation has at most {MAX_TEXT_BYTES} bytes"));
+            return Err(format!("the type of an attestation has at most {MAX_TEXT_BYTES} bytes").into());
         }
         let Self::Identity { issuer, subject } = self.author() else { return Ok(()) };
         let fixed = subject.strip_suffix('*').unwrap_or(subject);
@@ -217,7 +221,7 @@ impl Signer {
             .iter()
             .any(|text| !(1..=MAX_TEXT_BYTES).contains(&text.len()) || text.contains('*'))
         {
-            return Err("an identity needs an issuer and a name, of which only the end may be *".to_owned());
+            return Err("an identity needs an issuer and a name, of which only the end may be *".into());
         }
         Ok(())
     }

@@ -18,6 +18,11 @@ use serde_json::Value;
 use self::parse::Node;
 use self::print::Filling;
 
+safe_text::message_error! {
+    /// A template that cannot be parsed, or not be filled in with the given values.
+    TemplateError
+}
+
 /// A template that has been read.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Template {
@@ -25,10 +30,10 @@ pub struct Template {
 }
 
 impl std::str::FromStr for Template {
-    type Err = String;
+    type Err = TemplateError;
 
     /// Reads a template; `\t` and `\n` in it are a tab and a line feed.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, TemplateError> {
         Ok(Self { nodes: parse::parse(&text.replace("\\t", "\t").replace("\\n", "\n"))? })
     }
 }
@@ -38,18 +43,18 @@ pub type Find<'f> = &'f dyn Fn(&str, &str) -> Result<String, String>;
 
 impl Template {
     /// Reads the template in a file, whose backslashes are its own.
-    pub fn of_file(text: &str) -> Result<Self, String> {
+    pub fn of_file(text: &str) -> Result<Self, TemplateError> {
         Ok(Self { nodes: parse::parse(text)? })
     }
 
     /// A value as the template has it.
-    pub fn render(&self, value: &Value) -> Result<String, String> {
-        print::print(&self.nodes, value, None)
+    pub fn render(&self, value: &Value) -> Result<String, TemplateError> {
+        print::print(&self.nodes, value, None).map_err(Into::into)
     }
 
     /// A file: `secret`, `config` and `env` are answered by `find`, and nothing that is missing is passed over.
-    pub fn fill(&self, value: &Value, find: Find<'_>) -> Result<String, String> {
-        print::print(&self.nodes, value, Some(&Filling::new(find)))
+    pub fn fill(&self, value: &Value, find: Find<'_>) -> Result<String, TemplateError> {
+        print::print(&self.nodes, value, Some(&Filling::new(find))).map_err(Into::into)
     }
 }
 

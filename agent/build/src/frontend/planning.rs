@@ -23,7 +23,7 @@ pub(crate) async fn plans(contexts: Contexts<'_>, project: &Project) -> Result<V
     let file = &parse(&source.text).map_err(|error| Error::in_dockerfile(error, source))?;
     let options = &super::epoch::resolve(contexts, project, file).boxed().await?;
     let ignored = &Patterns::new(&project.ignored)
-        .map_err(|reason| Error::from(Invalid::Pattern(reason)).context(".dockerignore"))?;
+        .map_err(|reason| Error::from(Invalid::Pattern(reason.to_string())).context(".dockerignore"))?;
     let fetch = move |wanted: plan::Wanted, line: usize| async move {
         match contexts.origin(&wanted.name, &wanted.platform).boxed().await {
             Ok(origin) => Ok((wanted, origin)),

@@ -44,7 +44,7 @@ impl Remote {
 
     async fn dial(&self) -> Result<Channel, String> {
         let identity = Arc::clone(&self.identity.borrow());
-        dial(&identity, &self.node.node_id, &self.node.address).await
+        dial(&identity, &self.node.node_id, &self.node.address).await.map_err(Into::into)
     }
 }
 

@@ -54,7 +54,7 @@ impl Security {
         for option in self.security_opt.iter().filter(|option| !option.starts_with("credentialspec")) {
             let refuse =
                 |rule: &str| ApiError::BadRequest(format!("invalid --security-opt {option:?}: {rule}"));
-            match option.parse::<SecurityOption>().map_err(|rule| refuse(&rule))? {
+            match option.parse::<SecurityOption>().map_err(|rule| refuse(&rule.to_string()))? {
                 SecurityOption::NoNewPrivileges(is_set) => confinement.no_new_privileges = Some(is_set),
                 SecurityOption::SeccompUnconfined => confinement.seccomp = Seccomp::Unconfined,
                 SecurityOption::SeccompProfile(profile) if profile.trim_start().starts_with('{') => {

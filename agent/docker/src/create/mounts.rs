@@ -62,7 +62,7 @@ struct TmpfsOptions {
 
 impl MountRequest {
     pub(super) fn mount(self) -> Result<Mount, ApiError> {
-        let kind: Kind = self.r#type.parse().map_err(ApiError::BadRequest)?;
+        let kind = self.r#type.parse::<Kind>().map_err(|error| ApiError::BadRequest(error.into()))?;
         let bind = self.bind_options;
         let volume = self.volume_options;
         let tmpfs = self.tmpfs_options;
@@ -73,7 +73,8 @@ impl MountRequest {
             read_only: self.read_only || kind == Kind::Image,
             subpath: if kind == Kind::Image { self.image_options.subpath } else { volume.subpath },
             bind: Bind {
-                propagation: Spread::parse(&bind.propagation).map_err(ApiError::BadRequest)?,
+                propagation: Spread::parse(&bind.propagation)
+                    .map_err(|error| ApiError::BadRequest(error.into()))?,
                 non_recursive: bind.non_recursive,
                 read_only_non_recursive: bind.read_only_non_recursive,
                 create_source: bind.create_mountpoint,
@@ -118,7 +119,7 @@ pub(super) fn anonymous(target: String) -> Mount {
 pub(super) fn bind(text: &str) -> Result<Mount, ApiError> {
     // Unlike Docker's client, its daemon takes an empty list of options.
     let text = text.strip_suffix(':').filter(|rest| rest.matches(':').count() == 1).unwrap_or(text);
-    short::parse(text, None).map(|parsed| parsed.mount).map_err(ApiError::BadRequest)
+    short::parse(text, None).map(|parsed| parsed.mount).map_err(|error| ApiError::BadRequest(error.into()))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 
 use std::str::FromStr;
 
+use container_spec::ParseError;
 use serde_json::{Map, Value, json};
 
 use super::record::Record;
@@ -23,14 +24,14 @@ pub(crate) enum Instruction {
 }
 
 impl FromStr for Instruction {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let (word, rest) = text.trim().split_once(char::is_whitespace).unwrap_or((text.trim(), ""));
         let rest = rest.trim();
         let needs = |what: &str| format!("{text:?}: {} needs {what}", word.to_uppercase());
         if rest.is_empty() && !matches!(word.to_uppercase().as_str(), "CMD" | "ENTRYPOINT") {
-            return Err(needs("an argument"));
+            return Err(needs("an argument").into());
         }
         Ok(match word.to_uppercase().as_str() {
             "CMD" => Instruction::Cmd(program(rest)),
@@ -49,7 +50,7 @@ impl FromStr for Instruction {
                 return Err(format!(
                     "{text:?}: an image's configuration is changed by CMD, ENTRYPOINT, ENV, EXPOSE, LABEL, ONBUILD, \
                      USER, VOLUME and WORKDIR only"
-                ));
+                ).into());
             }
         })
     }

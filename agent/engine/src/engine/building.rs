@@ -164,7 +164,7 @@ impl Building {
         blocking(move || {
             let refuse = |reason: String| PullError::Archive { reason };
             let incoming = snapshots.begin_layer()?;
-            let source = plain_archive(archive).map_err(refuse)?;
+            let source = plain_archive(archive).map_err(|error| refuse(error.into()))?;
             unpack(source, incoming.directory(), &Limits::default())
                 .map_err(|fault| refuse(fault.to_string()))?;
             Ok(incoming.keep_unsynced(&tree)?)
@@ -196,7 +196,7 @@ impl Building {
                     .map_err(|fault| refuse(fault.to_string()))?;
             }
             let Some(archive) = archive else { return Ok(()) };
-            let source = plain_archive(archive).map_err(refuse)?;
+            let source = plain_archive(archive).map_err(|error| refuse(error.into()))?;
             unpack(source, root.as_fd(), &Limits::default()).map_err(|fault| refuse(fault.to_string()))?;
             Ok(())
         })
@@ -317,7 +317,8 @@ fn copy_into(volume: &Path, name: &str, tree: Tree, source: Vec<u8>) -> Result<(
     let failed = |error| EngineError::file("fill", volume, error);
     let directory = tree.look(&source, false)?.filter(|found| found.info.kind == FileKind::Directory);
     let root = std::fs::File::open(volume).map_err(failed)?;
-    let archive = plain_archive(archive(tree, source, name.into(), |_| true)).map_err(refuse)?;
+    let archive =
+        plain_archive(archive(tree, source, name.into(), |_| true)).map_err(|error| refuse(error.into()))?;
     unpack(archive, root.as_fd(), &Limits::default()).map_err(|fault| refuse(fault.to_string()))?;
     let Some(found) = directory else { return Ok(()) };
     std::os::unix::fs::chown(volume.join(name), Some(found.uid), Some(found.gid)).map_err(failed)?;

@@ -95,7 +95,7 @@ impl Engine {
         let instructions: Vec<Instruction> = options
             .changes
             .iter()
-            .map(|text| text.parse())
+            .map(|text| text.parse().map_err(String::from))
             .collect::<Result<_, String>>()
             .map_err(|rule| EngineError::invalid("change", rule))?;
         let (mounts, ids) = self.layers_of(entry).await?;

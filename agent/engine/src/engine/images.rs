@@ -107,7 +107,7 @@ impl Engine {
         let instructions: Vec<Instruction> = options
             .changes
             .iter()
-            .map(|text| text.parse())
+            .map(|text| text.parse().map_err(String::from))
             .collect::<Result<_, String>>()
             .map_err(|rule| EngineError::invalid("change", rule))?;
         let new = NewImage {
@@ -122,7 +122,7 @@ impl Engine {
         let name = new.name.as_ref().map_or_else(|| "the archive".to_owned(), ToString::to_string);
         let write = move |sink: &mut dyn Write| {
             let refuse = |reason: String| PullError::Import { image: name.clone(), reason };
-            let mut source = crate::image::plain_archive(archive).map_err(refuse)?;
+            let mut source = crate::image::plain_archive(archive).map_err(|error| refuse(error.into()))?;
             copy(&mut source, sink).map_err(|fault| refuse(fault.to_string()))
         };
         let engine = self.clone();

@@ -7,6 +7,11 @@ use nix::sys::personality::{self, Persona};
 
 use super::Platform;
 
+safe_text::message_error! {
+    /// This host can neither run nor emulate the platform of an image.
+    UnsupportedPlatform
+}
+
 /// Where the kernel lists the interpreters of foreign programs.
 const REGISTERED: &str = "/proc/sys/fs/binfmt_misc";
 
@@ -64,14 +69,15 @@ impl Platform {
     ///
     /// # Errors
     /// In words, with what to install.
-    pub fn check_runnable(&self) -> Result<(), String> {
+    pub fn check_runnable(&self) -> Result<(), UnsupportedPlatform> {
         let host = Self::host();
         if host.admits(self) || Self::runnable().iter().any(|runnable| runnable.admits(self)) {
             Ok(())
         } else if self.os == host.os {
-            Err(format!("this host is {host} and has no emulator for {self}; install qemu-user-static"))
+            Err(format!("this host is {host} and has no emulator for {self}; install qemu-user-static")
+                .into())
         } else {
-            Err(format!("this host is {host} and cannot run programs for {self}"))
+            Err(format!("this host is {host} and cannot run programs for {self}").into())
         }
     }
 }

@@ -20,6 +20,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use container_spec::ParseError;
 use container_spec::trust::Policy;
 use ipnet::IpNet;
 use serde::Deserialize;
@@ -216,16 +217,16 @@ impl RegistrySettings {
 }
 
 impl TryFrom<String> for Mirror {
-    type Error = String;
+    type Error = ParseError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, ParseError> {
         let (host, prefix) = text.split_once('/').unwrap_or((text.as_str(), ""));
         let prefix = prefix.trim_end_matches('/');
         let sound = prefix.is_empty() || format!("x.invalid/{prefix}").parse::<Reference>().is_ok();
         if !is_host(host) || !sound || prefix.contains([':', '@']) {
             return Err(format!(
                 "{text:?} is not a mirror: write HOST[:PORT][/PREFIX], and put its connection settings in its own table"
-            ));
+            ).into());
         }
         let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
         Ok(Self { host: host.to_owned(), prefix })

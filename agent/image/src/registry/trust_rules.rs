@@ -80,7 +80,7 @@ fn rule(scope: &str, written: &Written) -> Result<Rule, String> {
         Action::Allow => Requirement::Allow,
         Action::Deny => Requirement::Deny,
     };
-    Rule::new(scope, requirement, written.warn)
+    Rule::new(scope, requirement, written.warn).map_err(Into::into)
 }
 
 fn read(path: &Path) -> Result<String, String> {

@@ -13,7 +13,7 @@ use proto::v1;
 use super::{broken, unknown};
 
 /// A policy that travels in its notation.
-pub(super) fn parse<T: FromStr<Err = String>>(
+pub(super) fn parse<T: FromStr<Err = container_spec::ParseError>>(
     field: &str,
     text: Option<&str>,
 ) -> Result<Option<T>, SpecError> {

@@ -135,8 +135,9 @@ impl Acceptor {
             };
             return Ok((tls, Peer { address, verified: None }, Some(permit)));
         };
-        let verified = VerifiedPeer::from_leaf(leaf, self.ca.cluster_id())
-            .map_err(|why| io::Error::other(TlsError::Nameless { address: address.to_string(), why }))?;
+        let verified = VerifiedPeer::from_leaf(leaf, self.ca.cluster_id()).map_err(|why| {
+            io::Error::other(TlsError::Nameless { address: address.to_string(), why: why.to_string() })
+        })?;
         let verified = VerifiedPeer { late: is_late(&self.ca, chain), ..verified };
         Ok((tls, Peer { address, verified: Some(Arc::new(verified)) }, None))
     }

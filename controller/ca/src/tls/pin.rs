@@ -13,6 +13,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 
 use super::TlsError;
+use super::peer::PeerError;
 use crate::{JoinToken, Role};
 
 /// TCP and TLS together.
@@ -33,7 +34,7 @@ pub fn pinning(
 }
 
 /// A connection to the controller at an address, or why there is none.
-pub async fn controller(address: &str, config: Arc<ClientConfig>) -> Result<Channel, String> {
+pub async fn controller(address: &str, config: Arc<ClientConfig>) -> Result<Channel, PeerError> {
     let target = address.to_owned();
     let connector = tower::service_fn(move |_: http::Uri| {
         let target = target.clone();
@@ -51,8 +52,8 @@ pub async fn controller(address: &str, config: Arc<ClientConfig>) -> Result<Chan
     let connecting = endpoint.connect_with_connector(connector);
     match tokio::time::timeout(CONNECT, connecting).await {
         Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(cause::root_cause(&error)),
-        Err(_) => Err("timed out".to_owned()),
+        Ok(Err(error)) => Err(cause::root_cause(&error).into()),
+        Err(_) => Err("timed out".into()),
     }
 }
 

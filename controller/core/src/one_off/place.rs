@@ -7,7 +7,7 @@ use container_spec::mount::{Kind, Mount, Storage};
 
 use crate::ids::NodeId;
 use crate::object::{Node, Service, StackState, Volume};
-use crate::placement::unavailability;
+use crate::placement::{PlacementError, unavailability};
 use crate::spec::{Constraint, ContainerSpec};
 use crate::state::State;
 use crate::volume;
@@ -25,19 +25,19 @@ pub struct Place {
 ///
 /// # Errors
 /// Why the command cannot run with the origin's data now, and what to do about it.
-pub fn place(state: &State, origin: &Service, overrides: &ContainerSpec) -> Result<Place, String> {
+pub fn place(state: &State, origin: &Service, overrides: &ContainerSpec) -> Result<Place, PlacementError> {
     let name = &origin.spec.name;
     if let Some(stack) = state.stack_of(&origin.spec.container)
         && stack.revisions.last().is_some_and(|last| last.state == StackState::Removing)
     {
-        return Err(format!("service {name} is being removed with its stack {}", stack.name));
+        return Err(format!("service {name} is being removed with its stack {}", stack.name).into());
     }
     let requested: Vec<Constraint> = overrides.constraints().collect();
     let is_requested = |node: &Node| requested.iter().all(|constraint| constraint.allows(node));
     let last_nodes = last_nodes(state, origin);
     let mut located = data_nodes(state, origin, &last_nodes);
     if located.is_empty() {
-        return without_known_data(state, origin, &last_nodes, &is_requested);
+        return without_known_data(state, origin, &last_nodes, &is_requested).map_err(Into::into);
     }
     if origin.spec.mode.is_global() {
         // Each node has its own data, and none is the first.
@@ -46,7 +46,9 @@ pub fn place(state: &State, origin: &Service, overrides: &ContainerSpec) -> Resu
     let is_allowed = |id: &NodeId| state.node(id).map_or(requested.is_empty(), |node| is_requested(node));
     let Some(&(slot, id)) = located.iter().find(|(_, id)| is_allowed(id)) else {
         let other = state.node(&located[0].1).map_or("that was removed", |node| &node.name);
-        return Err(format!("service {name} has no data on the requested node; it has some on node {other}"));
+        return Err(
+            format!("service {name} has no data on the requested node; it has some on node {other}").into()
+        );
     };
     let reason = match state.node(&id).map(|node| (node, unavailability(node))) {
         Some((_, None)) => return Ok(Place { node: Some(id), slot }),
@@ -57,7 +59,7 @@ pub fn place(state: &State, origin: &Service, overrides: &ContainerSpec) -> Resu
     };
     let reason =
         sole_volume(state, origin, slot).map_or(reason, |volume| volume::whereabouts(state, &volume));
-    Err(format!("cannot run a command of service {name}: {reason}"))
+    Err(format!("cannot run a command of service {name}: {reason}").into())
 }
 
 /// The names of the anonymous volumes that the slot's tasks mount. Those that only earlier revisions had are left out,

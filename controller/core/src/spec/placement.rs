@@ -1,5 +1,6 @@
 //! Which of the nodes that a task may run on it prefers.
 
+use container_spec::ParseError;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::constraint::Subject;
@@ -28,7 +29,7 @@ pub struct Placement {
 }
 
 /// Reads a preference.
-pub fn preference(text: &str) -> Result<Subject, String> {
+pub fn preference(text: &str) -> Result<Subject, ParseError> {
     let subject = text.strip_prefix("spread=").and_then(|subject| Subject::parse(subject.trim()));
-    subject.ok_or_else(|| format!("{text:?} is not a preference: write spread=node.labels.KEY"))
+    subject.ok_or_else(|| format!("{text:?} is not a preference: write spread=node.labels.KEY").into())
 }

@@ -10,6 +10,7 @@ use super::group::all_sources;
 use super::{Source, anonymous_target, covers, is_covered, locate, protection};
 use crate::object::STACK_LABEL;
 use crate::object::volume::title;
+use crate::placement::PlacementError;
 use crate::spec::ServiceSpec;
 use crate::state::State;
 
@@ -44,7 +45,11 @@ fn is_same_image(one: &ServiceSpec, other: &ServiceSpec) -> bool {
 ///
 /// # Errors
 /// Which service of which stack has the volume.
-pub fn check_sharing(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Result<Vec<String>, String> {
+pub fn check_sharing(
+    state: &State,
+    stack: &str,
+    specs: &[&ServiceSpec],
+) -> Result<Vec<String>, PlacementError> {
     let deployed: BTreeSet<String> = state
         .services_of_stack(stack)
         .flat_map(|service| written(&service.spec))
@@ -85,7 +90,7 @@ pub fn check_sharing(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Resu
             if own.mount.kind == Kind::Volume {
                 return Err(format!(
                     "{danger}; give the volume another name, or declare it with external: true if both are to write it"
-                ));
+                ).into());
             }
             warnings.push(danger);
         }

@@ -14,6 +14,7 @@ use crate::ids::NodeId;
 use crate::object::cluster_volume::ClusterVolume;
 use crate::object::volume::title;
 use crate::object::{Node, Volume};
+use crate::placement::PlacementError;
 use crate::spec::ServiceSpec;
 use crate::state::State;
 
@@ -101,7 +102,7 @@ pub fn survey(
     stack: &str,
     specs: &[&ServiceSpec],
     answers: &Answers,
-) -> Result<Survey, String> {
+) -> Result<Survey, PlacementError> {
     let mut warnings = plan::check_sharing(state, stack, specs)?;
     warnings.extend(plan::data_left(state, stack, specs));
     let mut surveyor = Surveyor {
@@ -127,7 +128,7 @@ pub fn survey(
     }
     if !refusals.is_empty() {
         refusals.truncate(MAX_REFUSALS);
-        return Err(refusals.join(". Also: "));
+        return Err(refusals.join(". Also: ").into());
     }
     for (name, users) in open {
         surveyor.choose(name, users)?;

@@ -112,7 +112,7 @@ impl Source {
         old_password: Option<&str>,
     ) -> Result<Self, RecoveryError> {
         let failed = |why: String| RecoveryError::Source(format!("{destination}: {why}"));
-        check_repository(destination).map_err(RecoveryError::Source)?;
+        check_repository(destination).map_err(|error| RecoveryError::Source(error.into()))?;
         let keys = Keys::parse(secret)
             .map_err(|why| RecoveryError::Source(format!("the secret file is invalid: {why}")))?;
         let location = format!("{}/{STATE_REPOSITORY}", destination.trim_end_matches('/'));

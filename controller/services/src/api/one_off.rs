@@ -44,7 +44,8 @@ pub(super) async fn create(
     let id = context.ids.service();
     check_user(&state, caller, origin, &id)?;
     let overrides = overrides(origin, request)?;
-    let place = one_off::place(&state, origin, &overrides.container).map_err(ApiError::Precondition)?;
+    let place = one_off::place(&state, origin, &overrides.container)
+        .map_err(|error| ApiError::Precondition(error.into()))?;
     let mut job = one_off::spec(origin, &id, &overrides, place);
     // Before the stack's settings are added: the origin's tasks have those without anybody asking for them.
     access::check_spec(&state, caller, Some(&convert::spec_to_wire(&job)), None)?;

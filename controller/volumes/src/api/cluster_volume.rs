@@ -219,7 +219,7 @@ pub fn drain_forecast(state: &State, node: &str) -> Result<Vec<v1::StackVolume>,
                 None => cluster::services_with(state, name),
             },
             drain_target: target.as_ref().map(|target| target.name.clone()).unwrap_or_default(),
-            drain_obstacle: target.as_ref().err().cloned().unwrap_or_default(),
+            drain_obstacle: target.as_ref().err().map(ToString::to_string).unwrap_or_default().to_string(),
             ..v1::StackVolume::default()
         }));
     }

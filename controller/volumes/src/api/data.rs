@@ -78,7 +78,7 @@ async fn survey(
         return Ok(Survey::default());
     }
     let answers = ask(context, state, survey::questions(specs), survey::plugins(specs)).await;
-    survey::survey(state, stack, specs, &answers).map_err(ApiError::Precondition)
+    survey::survey(state, stack, specs, &answers).map_err(|error| ApiError::Precondition(error.into()))
 }
 
 /// As [`survey`], for a deploy: also decides which services share a node.
@@ -94,7 +94,8 @@ pub async fn place(
     }
     let questions = &survey::questions(&all) | &survey::further_questions(&all);
     let answers = ask(context, state, questions, survey::plugins(&all)).await;
-    colocation::plan::survey(state, stack, specs, &answers).map_err(ApiError::Precondition)
+    colocation::plan::survey(state, stack, specs, &answers)
+        .map_err(|error| ApiError::Precondition(error.into()))
 }
 
 /// For a change of one service of a stack by hand: finds data that it mounts and the cluster has no record of.

@@ -46,7 +46,10 @@ pub(super) fn schedule(service: &Keys<'_>) -> Option<(Schedule, Option<u32>)> {
 }
 
 /// A policy in the notation of its flag, or as a mapping with the same keys.
-pub(super) fn policy<T: FromStr<Err = String> + Display>(service: &Keys<'_>, key: &str) -> Option<String> {
+pub(super) fn policy<T: FromStr<Err = container_spec::ParseError> + Display>(
+    service: &Keys<'_>,
+    key: &str,
+) -> Option<String> {
     let text = if service.is_object(key) {
         let keys = service.object(key);
         let setting = |name: &str| Some(format!("{name}={}", keys.extension(name)?));

@@ -38,7 +38,7 @@ pub(super) fn isolation(keys: &Keys<'_>, stack: &Stack<'_>) -> Isolation {
 }
 
 /// Converts the items of a list; what `read` refuses becomes an error.
-fn each<T>(keys: &Keys<'_>, key: &str, read: impl Fn(&str) -> Result<T, String>) -> Vec<T> {
+fn each<T, E: Into<String>>(keys: &Keys<'_>, key: &str, read: impl Fn(&str) -> Result<T, E>) -> Vec<T> {
     keys.texts(key).iter().filter_map(|text| read(text).map_err(|why| keys.error(key, why)).ok()).collect()
 }
 

@@ -98,8 +98,8 @@ impl<'a> Keys<'a> {
     }
 
     /// Reports an error at `key`; the empty key is the mapping itself.
-    pub(super) fn error(&self, key: &str, message: impl AsRef<str>) {
-        self.find(key, true, message.as_ref());
+    pub(super) fn error(&self, key: &str, message: impl Into<String>) {
+        self.find(key, true, &message.into());
     }
 
     /// Reports a warning at `key`; the empty key is the mapping itself.
@@ -138,7 +138,11 @@ impl<'a> Keys<'a> {
     }
 
     /// Converts the text of a value that is not empty; what `read` refuses becomes an error.
-    pub(super) fn parsed<T>(&self, key: &str, read: impl FnOnce(&str) -> Result<T, String>) -> Option<T> {
+    pub(super) fn parsed<T, E: Into<String>>(
+        &self,
+        key: &str,
+        read: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Option<T> {
         let text = self.maybe_text(key).filter(|text| !text.is_empty())?;
         read(&text).map_err(|why| self.error(key, why)).ok()
     }

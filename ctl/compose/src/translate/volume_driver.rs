@@ -40,8 +40,8 @@ pub(super) fn read_backup(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut Vo
         volume.error("driver", "a cluster volume is on one node; remove x-per-node");
     }
     match cluster::Options::parse(&options.options) {
-        Err(rule) if rule.starts_with("backup-") && volume.has(BACKUP) => {
-            volume.error(BACKUP, rule.replace("backup-", ""));
+        Err(rule) if rule.to_string().starts_with("backup-") && volume.has(BACKUP) => {
+            volume.error(BACKUP, rule.to_string().replace("backup-", ""));
         }
         Err(rule) => volume.error("driver_opts", rule),
         Ok(_) => return,

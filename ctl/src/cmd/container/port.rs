@@ -19,7 +19,9 @@ pub struct Args {
 }
 
 fn target(text: &str) -> Result<(u32, Protocol), String> {
-    container_spec::port::exposed(text).map(|(port, protocol)| (port.into(), protocol.into()))
+    container_spec::port::exposed(text)
+        .map(|(port, protocol)| (port.into(), protocol.into()))
+        .map_err(Into::into)
 }
 
 /// Lists them, or only what leads to one port.

@@ -57,7 +57,7 @@ pub(in crate::cmd) async fn converse<T>(
         }
         async { talk(Box::new(TcpStream::connect(address.trim_end_matches('/')).await?)).await }.await
     } else if host.starts_with(ssh::SCHEME) {
-        let destination: Destination = host.parse().map_err(usage)?;
+        let destination: Destination = host.parse().map_err(String::from).map_err(usage)?;
         let Session { input, output, process } = destination.start("docker system dial-stdio")?;
         let read = talk(Box::new(tokio::io::join(output, input))).await;
         if read.as_ref().is_err_and(|why| why.is::<hyper::Error>())

@@ -43,7 +43,7 @@ pub(super) struct Options {
 fn recorded(node: &Node) -> Result<Destination, CommandError> {
     let label = node.labels.get(SSH_LABEL).filter(|label| node.agent_labels.get(SSH_LABEL) != Some(label));
     let label = label.ok_or_else(|| "it was not added with `ctl node add`".to_owned());
-    label.and_then(|label| label.parse()).map_err(|why| {
+    label.and_then(|label| Ok(label.parse()?)).map_err(|why| {
         CommandError::new(Kind::Usage, format!("cannot tell how to log in to node {}: {why}", node.name))
             .hint("name its host with:  --ssh [USER@]HOST")
     })

@@ -29,7 +29,7 @@ pub(super) struct Scaling {
 }
 
 /// A policy as the controller writes it.
-fn policy<T: FromStr<Err = String> + Display>(text: &str) -> Result<String, String> {
+fn policy<T: FromStr<Err = container_spec::ParseError> + Display>(text: &str) -> Result<String, String> {
     Ok(unless_off::<T>(text)?.map_or_else(|| OFF.to_owned(), |policy| policy.to_string()))
 }
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::bounded;
-use crate::Invalid;
+use crate::{Invalid, ParseError};
 
 /// How far the container's processes are trusted; `Default` is least.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,10 +54,10 @@ pub enum SecurityOption {
 }
 
 impl FromStr for SecurityOption {
-    type Err = String;
+    type Err = ParseError;
 
     /// With `=` or, as older scripts have it, `:`.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let rule = match text.split_once(['=', ':']).unwrap_or((text, "")) {
             ("no-new-privileges", "" | "true") => return Ok(Self::NoNewPrivileges(true)),
             ("no-new-privileges", "false") => return Ok(Self::NoNewPrivileges(false)),
@@ -74,7 +74,7 @@ impl FromStr for SecurityOption {
                 "expected no-new-privileges[=false], seccomp=unconfined, seccomp=FILE or systempaths=unconfined"
             }
         };
-        Err(rule.to_owned())
+        Err(rule.into())
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::bounded;
-use crate::Invalid;
+use crate::{Invalid, ParseError};
 
 /// Stands for an address of this host that the container reaches.
 const HOST_GATEWAY: &str = "host-gateway";
@@ -30,12 +30,12 @@ pub struct Names {
 
 impl Names {
     /// Reads `NAME:ADDRESS` or `NAME=ADDRESS`; an IPv6 address may stand in brackets.
-    pub fn parse_host(text: &str) -> Result<(String, String), String> {
+    pub fn parse_host(text: &str) -> Result<(String, String), ParseError> {
         let at = text.find([':', '=']).filter(|at| *at > 0);
         let (name, address) = at.map(|at| (&text[..at], &text[at + 1..])).unwrap_or_default();
         let address = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
         if name.is_empty() || address.is_empty() {
-            return Err(format!("{text:?} is not NAME:ADDRESS; expected for example db:10.0.0.5"));
+            return Err(format!("{text:?} is not NAME:ADDRESS; expected for example db:10.0.0.5").into());
         }
         Ok((name.to_owned(), address.to_owned()))
     }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ulimit, bounded, cpuset};
 use crate::limits::{Limits, MEMORY_MINIMUM};
-use crate::{Invalid, notation};
+use crate::{Invalid, ParseError, notation};
 
 /// The default of `cpu_rt_period` in microseconds, which is the kernel's.
 pub const REAL_TIME_PERIOD: u64 = 1_000_000;
@@ -74,23 +74,28 @@ pub struct DeviceValue {
 
 impl DeviceValue {
     /// Reads `PATH:NUMBER`.
-    pub fn parse_number(text: &str) -> Result<Self, String> {
+    pub fn parse_number(text: &str) -> Result<Self, ParseError> {
         Self::parse(text, |value| {
-            value.parse().map_err(|_| format!("{value:?} is not a number; expected for example /dev/sda:100"))
+            value
+                .parse()
+                .map_err(|_| format!("{value:?} is not a number; expected for example /dev/sda:100").into())
         })
     }
 
     /// Reads `PATH:SIZE`, bytes per second.
-    pub fn parse_rate(text: &str) -> Result<Self, String> {
+    pub fn parse_rate(text: &str) -> Result<Self, ParseError> {
         Self::parse(text, notation::size)
     }
 
-    fn parse(text: &str, read: fn(&str) -> Result<u64, String>) -> Result<Self, String> {
+    fn parse(text: &str, read: fn(&str) -> Result<u64, ParseError>) -> Result<Self, ParseError> {
         match text.rsplit_once(':') {
             Some((path, value)) if path.starts_with('/') => {
                 Ok(Self { path: path.to_owned(), value: read(value)? })
             }
-            _ => Err(format!("{text:?} is not a device and a number; expected for example /dev/sda:1mb")),
+            _ => {
+                Err(format!("{text:?} is not a device and a number; expected for example /dev/sda:1mb")
+                    .into())
+            }
         }
     }
 }

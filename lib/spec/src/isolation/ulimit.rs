@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Invalid;
+use crate::{Invalid, ParseError};
 
 /// One limit. -1 is "unlimited".
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,10 +53,10 @@ impl Ulimit {
 }
 
 impl FromStr for Ulimit {
-    type Err = String;
+    type Err = ParseError;
 
     /// Reads `NAME=SOFT[:HARD]`; one number is both, -1 or `unlimited` is no limit.
-    fn from_str(text: &str) -> Result<Ulimit, String> {
+    fn from_str(text: &str) -> Result<Ulimit, ParseError> {
         let expected =
             || format!("{text:?} is not a ulimit; expected NAME=SOFT[:HARD], for example nofile=1024:4096");
         let (name, numbers) = text.split_once('=').ok_or_else(expected)?;
@@ -66,7 +66,7 @@ impl FromStr for Ulimit {
             _ => text.parse().ok().filter(|number| *number >= 0).ok_or_else(expected),
         };
         if name.is_empty() {
-            return Err(expected());
+            return Err(expected().into());
         }
         Ok(Ulimit { name: name.to_owned(), soft: number(soft)?, hard: number(hard)? })
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::notation;
+use crate::{ParseError, notation};
 
 /// With the value `false`, keeps a volume out of the cluster's backups.
 pub const OPT_OUT_LABEL: &str = "roadstead.backup";
@@ -104,9 +104,9 @@ impl Retention {
 }
 
 impl FromStr for Retention {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         if let Ok(count @ 1..) = text.parse() {
             return Ok(Self::Last(count));
         }
@@ -115,7 +115,8 @@ impl FromStr for Retention {
             Some(hours @ 1..) => Ok(Self::Hours(hours)),
             _ => Err(format!(
                 "{text:?} is neither a number of backups nor a time such as 7d, 6m (months) or 1y"
-            )),
+            )
+            .into()),
         }
     }
 }
@@ -150,12 +151,13 @@ pub fn duration_text(time: Duration) -> String {
 }
 
 /// Refuses what is no place for backups.
-pub fn check_repository(place: &str) -> Result<(), String> {
+pub fn check_repository(place: &str) -> Result<(), ParseError> {
     let is_s3 = place.strip_prefix("s3:").is_some_and(|rest| rest.contains('/') && !rest.contains('@'));
     if (place.starts_with('/') || is_s3) && !place.contains(char::is_control) {
         return Ok(());
     }
-    Err(format!("{place:?} is neither an absolute path nor a bucket such as s3:https://s3.example/shop"))
+    Err(format!("{place:?} is neither an absolute path nor a bucket such as s3:https://s3.example/shop")
+        .into())
 }
 
 /// What the secret of a backup says.
@@ -177,7 +179,7 @@ impl fmt::Debug for Keys {
 
 impl Keys {
     /// Reads lines of `NAME=value`, as a shell or an env file has them. Errors never show a value.
-    pub fn parse(secret: &[u8]) -> Result<Self, String> {
+    pub fn parse(secret: &[u8]) -> Result<Self, ParseError> {
         let text = std::str::from_utf8(secret)
             .ok()
             .filter(|text| !text.contains('\0'))
@@ -205,12 +207,13 @@ impl Keys {
                         "line {} does not set {PASSWORD} or one of {}",
                         index + 1,
                         STORE_VARIABLES.join(", ")
-                    ));
+                    )
+                    .into());
                 }
             }
         }
         if keys.password.is_empty() {
-            return Err(format!("it has no line {PASSWORD}=..."));
+            return Err(format!("it has no line {PASSWORD}=...").into());
         }
         Ok(keys)
     }

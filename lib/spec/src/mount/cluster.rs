@@ -6,8 +6,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::backup::duration_text;
+use crate::{ParseError, notation};
+
 pub use super::backup::{Backup, Retention, check_repository};
-use crate::notation;
 
 /// The driver's name.
 pub const DRIVER: &str = "cluster";
@@ -83,17 +84,17 @@ pub struct Failover {
 }
 
 /// Reads the size of a volume.
-pub fn size(text: &str) -> Result<u64, String> {
+pub fn size(text: &str) -> Result<u64, ParseError> {
     match notation::size(text)? {
         bytes @ MIN_SIZE..=MAX_SIZE => Ok(bytes.next_multiple_of(1 << 20)),
-        _ => Err(format!("{text:?} is not between 256m and 1024t")),
+        _ => Err(format!("{text:?} is not between 256m and 1024t").into()),
     }
 }
 
-fn duration(text: &str, least: Duration) -> Result<Duration, String> {
+fn duration(text: &str, least: Duration) -> Result<Duration, ParseError> {
     match notation::duration(text)? {
         time if (least..=YEAR).contains(&time) => Ok(time),
-        _ => Err(format!("{text:?} is not between {}s and 365d", least.as_secs())),
+        _ => Err(format!("{text:?} is not between {}s and 365d", least.as_secs()).into()),
     }
 }
 
@@ -104,44 +105,62 @@ impl Given<'_> {
         self.0.get(key).cloned().unwrap_or_default()
     }
 
-    fn parsed<T>(&self, key: &str, read: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
-        self.0.get(key).map(|text| read(text.trim()).map_err(|rule| format!("{key}: {rule}"))).transpose()
+    fn parsed<T>(
+        &self,
+        key: &str,
+        read: impl Fn(&str) -> Result<T, ParseError>,
+    ) -> Result<Option<T>, ParseError> {
+        self.0
+            .get(key)
+            .map(|text| read(text.trim()).map_err(|rule| format!("{key}: {rule}")))
+            .transpose()
+            .map_err(Into::into)
     }
 
-    fn check_keys(&self) -> Result<(), String> {
+    fn check_keys(&self) -> Result<(), ParseError> {
         for (key, value) in self.0 {
             if !KEYS.contains(&key.as_str()) {
                 let key: String = key.chars().take(40).collect();
-                return Err(format!("the driver cluster has no option {key:?}; it has {}", KEYS.join(", ")));
+                return Err(
+                    format!("the driver cluster has no option {key:?}; it has {}", KEYS.join(", ")).into()
+                );
             }
             if value.is_empty() || value.len() > MAX_VALUE_BYTES || value.contains('\0') {
-                return Err(format!("{key}: must be text of 1 to {MAX_VALUE_BYTES} bytes"));
+                return Err(format!("{key}: must be text of 1 to {MAX_VALUE_BYTES} bytes").into());
             }
         }
         let is_alone =
             |(key, other): &&(&str, &str)| self.0.contains_key(*key) && !self.0.contains_key(*other);
-        NEEDS.iter().find(is_alone).map_or(Ok(()), |(key, other)| Err(format!("{key}: needs {other} too")))
+        NEEDS
+            .iter()
+            .find(is_alone)
+            .map_or(Ok(()), |(key, other)| Err(format!("{key}: needs {other} too").into()))
     }
 
-    fn failover(&self, copies: u8, every: Duration) -> Result<Option<Failover>, String> {
-        let max_loss = self.parsed("max-loss", |text| duration(text, Duration::from_secs(1)))?;
-        let lease = self.parsed("lease", |text| duration(text, Duration::from_secs(3)))?;
+    fn failover(&self, copies: u8, every: Duration) -> Result<Option<Failover>, ParseError> {
+        let max_loss =
+            self.parsed("max-loss", |text| duration(text, Duration::from_secs(1)).map_err(Into::into))?;
+        let lease =
+            self.parsed("lease", |text| duration(text, Duration::from_secs(3)).map_err(Into::into))?;
         match self.text("on-loss").trim() {
             "" | "wait" if max_loss.is_none() && lease.is_none() => Ok(None),
-            "" | "wait" => Err("max-loss and lease apply only with on-loss: restore".to_owned()),
-            "restore" if copies == 0 => Err("on-loss: restore needs copies".to_owned()),
+            "" | "wait" => Err("max-loss and lease apply only with on-loss: restore".into()),
+            "restore" if copies == 0 => Err("on-loss: restore needs copies".into()),
             "restore" => Ok(Some(Failover {
                 max_loss: max_loss.unwrap_or((5 * every).max(5 * MINUTE)),
                 lease: lease.unwrap_or(DEFAULT_LEASE),
             })),
-            other => Err(format!("on-loss: {other:?} is neither wait nor restore")),
+            other => Err(format!("on-loss: {other:?} is neither wait nor restore").into()),
         }
     }
 
-    fn backup(&self) -> Result<Option<Backup>, String> {
-        let to = self.parsed("backup-to", |text| check_repository(text).map(|()| text.to_owned()))?;
+    fn backup(&self) -> Result<Option<Backup>, ParseError> {
+        let to = self.parsed("backup-to", |text| {
+            check_repository(text).map(|()| text.to_owned()).map_err(Into::into)
+        })?;
         let Some(to) = to else { return Ok(None) };
-        let every = self.parsed("backup-every", |text| duration(text, Duration::from_secs(1)))?;
+        let every =
+            self.parsed("backup-every", |text| duration(text, Duration::from_secs(1)).map_err(Into::into))?;
         Ok(Some(Backup {
             to,
             secret: self.text("backup-secret"),
@@ -156,15 +175,16 @@ impl Given<'_> {
 
 impl Options {
     /// Reads `driver_opts`.
-    pub fn parse(given: &BTreeMap<String, String>) -> Result<Self, String> {
+    pub fn parse(given: &BTreeMap<String, String>) -> Result<Self, ParseError> {
         let given = Given(given);
         given.check_keys()?;
         let copies = given.parsed("copies", |text| {
             let count = text.parse().ok().filter(|count| *count <= MAX_COPIES);
-            count.ok_or_else(|| format!("{text:?} is not a number from 0 to {MAX_COPIES}"))
+            count.ok_or_else(|| format!("{text:?} is not a number from 0 to {MAX_COPIES}").into())
         })?;
         let copies = copies.unwrap_or_default();
-        let every = given.parsed("every", |text| duration(text, Duration::from_secs(1)))?;
+        let every =
+            given.parsed("every", |text| duration(text, Duration::from_secs(1)).map_err(Into::into))?;
         let every = every.unwrap_or(if copies == 0 { Duration::ZERO } else { MINUTE });
         Ok(Self {
             size: given.parsed("size", size)?,
@@ -215,7 +235,7 @@ impl Options {
 mod tests {
     use super::*;
 
-    fn parsed(text: &str) -> Result<Options, String> {
+    fn parsed(text: &str) -> Result<Options, ParseError> {
         let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
         Options::parse(&pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
     }

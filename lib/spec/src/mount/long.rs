@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use super::{Kind, Mount, Spread, absolute};
-use crate::notation;
+use crate::{ParseError, notation};
 
 /// Reads one mount; the relative source of a bind is below `directory`.
-pub fn parse(text: &str, directory: &Path) -> Result<Mount, String> {
+pub fn parse(text: &str, directory: &Path) -> Result<Mount, ParseError> {
     let mut fields = Fields::default();
     for field in notation::fields(text)? {
         fields.take(&field, text)?;
@@ -27,7 +27,7 @@ struct Fields {
 }
 
 impl Fields {
-    fn take(&mut self, field: &str, text: &str) -> Result<(), String> {
+    fn take(&mut self, field: &str, text: &str) -> Result<(), ParseError> {
         let (key, value) = match field.split_once('=') {
             Some((key, value)) => (key.to_ascii_lowercase(), value),
             None => (field.to_ascii_lowercase(), ""),
@@ -35,7 +35,7 @@ impl Fields {
         let has_value = field.contains('=');
         let flags = ["readonly", "ro", "volume-nocopy", "bind-nonrecursive", "bind-create-src"];
         if !has_value && !flags.contains(&key.as_str()) {
-            return Err(format!("invalid field '{field}' must be a key=value pair"));
+            return Err(format!("invalid field '{field}' must be a key=value pair").into());
         }
         let flag = || if has_value { truth(&key, value) } else { Ok(true) };
         if key.starts_with("bind-")
@@ -69,21 +69,21 @@ impl Fields {
                 let mode = u32::from_str_radix(value, 8);
                 mount.tmpfs.mode = Some(mode.map_err(|_| format!("invalid value for {key}: {value}"))?);
             }
-            _ => return Err(format!("unexpected key '{key}' in '{text}'")),
+            _ => return Err(format!("unexpected key '{key}' in '{text}'").into()),
         }
         Ok(())
     }
 
-    fn finish(mut self, directory: &Path) -> Result<Mount, String> {
+    fn finish(mut self, directory: &Path) -> Result<Mount, ParseError> {
         let kind = self.kind.unwrap_or(Kind::Volume);
         let name = kind.name();
         if self.mount.target.is_empty() {
-            return Err("target is required".to_owned());
+            return Err("target is required".into());
         }
         for key in &self.of_kind {
             let owner = key.split('-').next().unwrap_or_default();
             if owner != name {
-                return Err(format!("cannot mix '{owner}-*' options with mount type '{name}'"));
+                return Err(format!("cannot mix '{owner}-*' options with mount type '{name}'").into());
             }
         }
         if let Some(how) = self.recursive.take() {
@@ -100,25 +100,25 @@ impl Fields {
         Ok(self.mount)
     }
 
-    fn recursive(&mut self, how: &str) -> Result<(), String> {
+    fn recursive(&mut self, how: &str) -> Result<(), ParseError> {
         let needs = |what: &str| {
             format!("option 'bind-recursive={how}' requires '{what}' to be specified in conjunction")
         };
         match how {
             "enabled" => {}
             "disabled" => self.mount.bind.non_recursive = true,
-            "writable" if !self.mount.read_only => return Err(needs("readonly")),
+            "writable" if !self.mount.read_only => return Err(needs("readonly").into()),
             "writable" => self.mount.bind.read_only_non_recursive = true,
             // What read-only is here anyway.
-            "readonly" if !self.mount.read_only => return Err(needs("readonly")),
+            "readonly" if !self.mount.read_only => return Err(needs("readonly").into()),
             "readonly" if self.propagation != "rprivate" => {
-                return Err(needs("bind-propagation=rprivate"));
+                return Err(needs("bind-propagation=rprivate").into());
             }
             "readonly" => {}
             other => {
                 return Err(format!(
                     "invalid value for bind-recursive: {other} (must be \"enabled\", \"disabled\", \"writable\", or \"readonly\")"
-                ));
+                ).into());
             }
         }
         Ok(())
@@ -126,11 +126,11 @@ impl Fields {
 }
 
 /// As Go reads them.
-fn truth(key: &str, value: &str) -> Result<bool, String> {
+fn truth(key: &str, value: &str) -> Result<bool, ParseError> {
     match value {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(format!("invalid value for {key}: {value}")),
+        _ => Err(format!("invalid value for {key}: {value}").into()),
     }
 }
 
@@ -143,7 +143,7 @@ fn insert(map: &mut std::collections::BTreeMap<String, String>, pair: &str) {
 mod tests {
     use super::*;
 
-    fn parsed(text: &str) -> Result<Mount, String> {
+    fn parsed(text: &str) -> Result<Mount, ParseError> {
         parse(text, Path::new("/here"))
     }
 

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::{Bind, Kind, Mount, Spread, Tmpfs, absolute};
-use crate::windows;
+use crate::{ParseError, windows};
 
 /// What was understood.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,7 +16,7 @@ pub struct Parsed {
 }
 
 /// Reads one mount. A relative path is below `directory`; without one, only an absolute source is a path.
-pub fn parse(text: &str, directory: Option<&Path>) -> Result<Parsed, String> {
+pub fn parse(text: &str, directory: Option<&Path>) -> Result<Parsed, ParseError> {
     let mut parts: Vec<&str> = text.split(':').collect();
     // `c:/data` is the volume c, and `c:/data:ro` too.
     let is_on_drive = windows::is_absolute(text)
@@ -27,19 +27,19 @@ pub fn parse(text: &str, directory: Option<&Path>) -> Result<Parsed, String> {
         parts.splice(..2, [source]);
     }
     if parts.iter().any(|part| part.is_empty()) {
-        return Err(format!("invalid spec: {text}: empty section between colons"));
+        return Err(format!("invalid spec: {text}: empty section between colons").into());
     }
     let (source, target, options) = match parts[..] {
         [target] => ("", target, ""),
         // `/a:ro` is a path and a wrong target in Docker too, so the target decides.
         [source, target] => (source, target, ""),
         [source, target, options] => (source, target, options),
-        _ => return Err(format!("invalid volume specification: '{text}'")),
+        _ => return Err(format!("invalid volume specification: '{text}'").into()),
     };
     if !target.starts_with('/') {
         return Err(format!(
             "invalid volume specification: '{text}': invalid mount path: '{target}' mount path must be absolute"
-        ));
+        ).into());
     }
     let is_path = is_on_drive || source.starts_with('/') || source.starts_with('.') && directory.is_some();
     let kind = if is_path { Kind::Bind } else { Kind::Volume };
@@ -67,11 +67,11 @@ pub fn parse(text: &str, directory: Option<&Path>) -> Result<Parsed, String> {
             }
             // Consistency, which meant something on a Mac.
             "consistent" | "cached" | "delegated" => {}
-            _ => return Err(format!("invalid mode: {options}")),
+            _ => return Err(format!("invalid mode: {options}").into()),
         }
     }
     if modes > 1 || propagations > 1 {
-        return Err(format!("invalid mode: {options}"));
+        return Err(format!("invalid mode: {options}").into());
     }
     Ok(Parsed { mount, labelled })
 }
@@ -94,7 +94,7 @@ pub fn tmpfs(target: &str, options: &str) -> Mount {
 mod tests {
     use super::*;
 
-    fn parsed(text: &str) -> Result<Mount, String> {
+    fn parsed(text: &str) -> Result<Mount, ParseError> {
         parse(text, Some(Path::new("/here"))).map(|parsed| parsed.mount)
     }
 

@@ -4,26 +4,27 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use super::{PortMapping, Protocol};
+use crate::ParseError;
 
 impl FromStr for Protocol {
-    type Err = String;
+    type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         match text {
             "tcp" => Ok(Self::Tcp),
             "udp" => Ok(Self::Udp),
             "sctp" => Ok(Self::Sctp),
-            other => Err(format!("unknown protocol {other:?}; use tcp, udp or sctp")),
+            other => Err(format!("unknown protocol {other:?}; use tcp, udp or sctp").into()),
         }
     }
 }
 
 impl FromStr for PortMapping {
-    type Err = String;
+    type Err = ParseError;
 
     /// Reads `TARGET`, `PUBLISHED:TARGET` or `ADDRESS:PUBLISHED:TARGET`, with `/tcp`, `/udp` or `/sctp`; ports may be
     /// ranges. Without a published port, free ones are chosen.
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, ParseError> {
         let (numbers, protocol) = match text.rsplit_once('/') {
             None => (text, "tcp"),
             Some(both) => both,
@@ -57,7 +58,9 @@ impl FromStr for PortMapping {
                 if published.len() != targets.len() {
                     let here = published.len();
                     let there = targets.len();
-                    return Err(format!("{text:?} has {here} ports on one side and {there} on the other"));
+                    return Err(
+                        format!("{text:?} has {here} ports on one side and {there} on the other").into()
+                    );
                 }
                 *published.start()
             }
@@ -68,23 +71,27 @@ impl FromStr for PortMapping {
 }
 
 /// Reads one port of a container: `80`, `80/tcp` or `53/udp`.
-pub fn exposed(text: &str) -> Result<(u16, Protocol), String> {
+pub fn exposed(text: &str) -> Result<(u16, Protocol), ParseError> {
     let (port, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     Ok((number(port)?, protocol.parse()?))
 }
 
 /// Reads `80` or `8000-8010`.
-pub fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
+pub fn range(text: &str) -> Result<RangeInclusive<u16>, ParseError> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let range = number(first)?..=number(last)?;
-    if range.is_empty() { Err(format!("the port range {text:?} ends before it begins")) } else { Ok(range) }
+    if range.is_empty() {
+        Err(format!("the port range {text:?} ends before it begins").into())
+    } else {
+        Ok(range)
+    }
 }
 
-fn number(text: &str) -> Result<u16, String> {
+fn number(text: &str) -> Result<u16, ParseError> {
     text.parse()
         .ok()
         .filter(|port| *port > 0)
-        .ok_or_else(|| format!("{text:?} is not a port from 1 to 65535"))
+        .ok_or_else(|| format!("{text:?} is not a port from 1 to 65535").into())
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::{Options, Protocol, RateLimit, Route, Tls, network};
-use crate::{Invalid, notation};
+use crate::{Invalid, ParseError, notation};
 
 /// The cookie of `sticky` without a value.
 const COOKIE: &str = "roadstead_task";
@@ -27,11 +27,11 @@ impl FromStr for Route {
     }
 }
 
-fn read(text: &str) -> Result<Route, String> {
+fn read(text: &str) -> Result<Route, ParseError> {
     let fields = notation::fields(text)?;
     let (address, port) = split(fields.first().map_or("", String::as_str));
     if address.contains("://") {
-        return Err(format!("write {address:?} without its scheme, as in shop.example.com=8080"));
+        return Err(format!("write {address:?} without its scheme, as in shop.example.com=8080").into());
     }
     let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
     let mut route = Route {
@@ -44,9 +44,7 @@ fn read(text: &str) -> Result<Route, String> {
         set(&mut route, field)?;
     }
     if route.options.basic_auth.as_ref().is_some_and(|auth| auth.secret.is_empty()) {
-        return Err(
-            "basic authentication needs basic-auth=SECRET, a secret in the format of htpasswd".to_owned()
-        );
+        return Err("basic authentication needs basic-auth=SECRET, a secret in the format of htpasswd".into());
     }
     Ok(route)
 }
@@ -55,7 +53,7 @@ fn split(field: &str) -> (&str, Option<&str>) {
     field.split_once('=').map_or((field, None), |(key, value)| (key, Some(value)))
 }
 
-fn set(route: &mut Route, field: &str) -> Result<(), String> {
+fn set(route: &mut Route, field: &str) -> Result<(), ParseError> {
     let (key, given) = split(field);
     let value = || given.ok_or_else(|| format!("{key} needs a value: {key}=..."));
     let flag = || match given {
@@ -86,7 +84,7 @@ fn set(route: &mut Route, field: &str) -> Result<(), String> {
                 "http" => Protocol::Http,
                 "h2c" => Protocol::H2c,
                 "https" => Protocol::Https,
-                other => return Err(format!("protocol must be http, h2c or https, not {other:?}")),
+                other => return Err(format!("protocol must be http, h2c or https, not {other:?}").into()),
             };
         }
         "allow-ip" => options.allow_ips.extend(networks(value()?)?),
@@ -113,36 +111,37 @@ fn set(route: &mut Route, field: &str) -> Result<(), String> {
             return Err(format!(
                 "repeat allow-ip or deny-ip for each address, as in allow-ip={}",
                 key.trim()
-            ));
+            )
+            .into());
         }
-        _ => return Err(format!("unknown option {key:?}; the options are {KEYS}")),
+        _ => return Err(format!("unknown option {key:?}; the options are {KEYS}").into()),
     }
     Ok(())
 }
 
-fn number<N: FromStr>(what: &str, text: &str) -> Result<N, String> {
-    text.parse().map_err(|_| format!("{what} cannot be {text:?}: it is not a number, or too large"))
+fn number<N: FromStr>(what: &str, text: &str) -> Result<N, ParseError> {
+    text.parse().map_err(|_| format!("{what} cannot be {text:?}: it is not a number, or too large").into())
 }
 
 /// Rounded up, so that only 0 means no limit.
-fn milliseconds(text: &str) -> Result<u32, String> {
+fn milliseconds(text: &str) -> Result<u32, ParseError> {
     let count = notation::duration(text)?.as_nanos().div_ceil(1_000_000);
     Ok(u32::try_from(count).unwrap_or(u32::MAX))
 }
 
 /// Several can be in a field that is in quotes.
-fn networks(text: &str) -> Result<Vec<String>, String> {
+fn networks(text: &str) -> Result<Vec<String>, ParseError> {
     text.split(',').map(|entry| network(entry.trim())).collect()
 }
 
-fn header(headers: &mut BTreeMap<String, String>, text: &str) -> Result<(), String> {
+fn header(headers: &mut BTreeMap<String, String>, text: &str) -> Result<(), ParseError> {
     let (name, value) = text.split_once(':').ok_or_else(|| format!("{text:?} is not NAME:VALUE"))?;
     headers.insert(name.trim().to_ascii_lowercase(), value.trim().to_owned());
     Ok(())
 }
 
 /// `100/s`, `600/m`, `5/10s`.
-fn rate(text: &str) -> Result<RateLimit, String> {
+fn rate(text: &str) -> Result<RateLimit, ParseError> {
     let wrong = || format!("{text:?} is not a rate; expected for example 100/s, 600/m or 5/10s");
     let (requests, period) = text.split_once('/').ok_or_else(wrong)?;
     let period = if ["s", "m", "h"].contains(&period) { format!("1{period}") } else { period.to_owned() };

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{IGNORED_HEADERS, MAX_HEADERS, MAX_TEXT, Protocol, invalid, is_printable, is_token};
-use crate::Invalid;
+use crate::{Invalid, ParseError};
 
 /// The most entries of an address list.
 const MAX_NETWORKS: usize = 1024;
@@ -216,7 +216,7 @@ fn check_identity_header(name: &str) -> Result<(), Invalid> {
 }
 
 /// Reads an IP address or CIDR range, and writes it in its usual form.
-pub fn network(text: &str) -> Result<String, String> {
+pub fn network(text: &str) -> Result<String, ParseError> {
     let wrong = || {
         let shown: String = text.chars().take(80).collect();
         format!("{shown:?} is not an IP address or a range such as 10.0.0.0/8")
@@ -231,7 +231,7 @@ pub fn network(text: &str) -> Result<String, String> {
 }
 
 /// Checks the content of an htpasswd file. An error does not quote it.
-pub fn check_users(text: &str) -> Result<(), String> {
+pub fn check_users(text: &str) -> Result<(), ParseError> {
     let is_bcrypt = |hash: &str| {
         let cost = hash.get(4..6).and_then(|cost| cost.parse::<u8>().ok());
         ["$2a$", "$2b$", "$2x$", "$2y$"].iter().any(|prefix| hash.starts_with(prefix))
@@ -254,11 +254,11 @@ pub fn check_users(text: &str) -> Result<(), String> {
                 "line {} is not USER:HASH with bcrypt (cost 4 to 14), apr1 or SHA-1; make it with htpasswd -nB USER, \
                  and write each $ as $$ in a Compose file",
                 index + 1
-            ));
+            ).into());
         }
         users += 1;
     }
-    if users == 0 { Err("it has no user; add one with htpasswd -nB USER".to_owned()) } else { Ok(()) }
+    if users == 0 { Err("it has no user; add one with htpasswd -nB USER".into()) } else { Ok(()) }
 }
 
 #[cfg(test)]

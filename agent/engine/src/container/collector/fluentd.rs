@@ -28,7 +28,8 @@ impl Style {
     pub(super) fn new(options: &BTreeMap<String, String>) -> Result<Self, Wrong> {
         let options = Options(options);
         let timeout = options.text("fluentd-read-timeout").map(|text| notation::duration(&text)).transpose();
-        let timeout = timeout.map_err(|why| ("fluentd-read-timeout", why))?.filter(|time| !time.is_zero());
+        let timeout =
+            timeout.map_err(|why| ("fluentd-read-timeout", why.to_string()))?.filter(|time| !time.is_zero());
         Ok(Self {
             precise: options.flag("fluentd-sub-second-precision", false)?,
             ack_timeout: options.flag("fluentd-request-ack", false)?.then(|| timeout.unwrap_or(ACK_TIMEOUT)),

@@ -13,6 +13,7 @@ use crate::command::plan::Outcome;
 use crate::ids::NodeId;
 use crate::object::Node;
 use crate::object::cluster_volume::ClusterVolume;
+use crate::placement::PlacementError;
 use crate::state::State;
 use crate::time::Timestamp;
 
@@ -98,7 +99,7 @@ pub fn best<'a>(
     group: &Group<'_>,
     to: Option<NodeId>,
     now: Timestamp,
-) -> Result<Failover<'a>, String> {
+) -> Result<Failover<'a>, PlacementError> {
     let copied = |name: &String| {
         // Restored controllers may know of a copy, and not of the options that asked for it.
         let volume = state.cluster_volume(name).filter(|volume| {
@@ -130,27 +131,32 @@ pub fn best<'a>(
             best = Some(Failover { to: node, as_of: oldest.as_of, loss: lost_at.since(oldest.as_of), wait });
         }
     }
-    best.ok_or(reason)
+    best.ok_or(reason.into())
 }
 
 /// The failover that the cluster does by itself when the holder is down.
 ///
 /// # Errors
 /// Why it waits instead.
-pub fn automatic<'a>(state: &'a State, group: &Group<'_>, now: Timestamp) -> Result<Failover<'a>, String> {
+pub fn automatic<'a>(
+    state: &'a State,
+    group: &Group<'_>,
+    now: Timestamp,
+) -> Result<Failover<'a>, PlacementError> {
     let failover = best(state, group, None, now)?;
     for volume in needed(state, group).filter_map(|name| state.cluster_volume(name)) {
         let name = &volume.name;
         let policy =
             volume.options.failover.as_ref().ok_or_else(|| format!("volume {name} has on-loss: wait"))?;
         if volume.applied != volume.revision {
-            return Err(format!("its node has not confirmed the lease of volume {name}"));
+            return Err(format!("its node has not confirmed the lease of volume {name}").into());
         }
         if failover.loss > policy.max_loss {
             return Err(format!(
                 "the newest copy lacks the last {} s, more than max-loss",
                 failover.loss.as_secs()
-            ));
+            )
+            .into());
         }
     }
     Ok(failover)

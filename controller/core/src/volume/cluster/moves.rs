@@ -13,6 +13,7 @@ use crate::command::plan::Outcome;
 use crate::ids::NodeId;
 use crate::object::cluster_volume::{MoveLimits, MovePhase, VolumeMove};
 use crate::object::{Availability, Node};
+use crate::placement::PlacementError;
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume;
@@ -66,12 +67,12 @@ pub fn start(
     group: &Group<'_>,
     to: &Node,
     limits: MoveLimits,
-) -> Result<VolumeChange, String> {
+) -> Result<VolumeChange, PlacementError> {
     if group.node == to.id {
-        return Err(format!("it is already on node {}", to.name));
+        return Err(format!("it is already on node {}", to.name).into());
     }
     match obstacle(state, group).or_else(|| group.refusal(state, to, true)) {
-        Some(reason) => Err(reason),
+        Some(reason) => Err(reason.into()),
         None => Ok(change(group, to.id, limits, false)),
     }
 }
@@ -89,12 +90,12 @@ pub fn drain_target<'a>(
     state: &'a State,
     group: &Group<'_>,
     taken: &BTreeMap<NodeId, u32>,
-) -> Result<&'a Arc<Node>, String> {
+) -> Result<&'a Arc<Node>, PlacementError> {
     if !state.records_cluster_volumes() {
-        return Err("a controller is too old to move it".to_owned());
+        return Err("a controller is too old to move it".into());
     }
     if let Some(reason) = obstacle(state, group) {
-        return Err(reason);
+        return Err(reason.into());
     }
     let volumes = || group.names.iter().filter_map(|name| state.cluster_volume(name));
     let rank = |node: &&Arc<Node>| {
@@ -109,13 +110,17 @@ pub fn drain_target<'a>(
         )
     };
     let others = || state.nodes().filter(|node| node.id != group.node);
-    others().filter(|node| group.refusal(state, node, true).is_none()).min_by_key(rank).ok_or_else(|| {
-        let first = others().find_map(|node| group.refusal(state, node, true));
-        first.map_or_else(
-            || "there is no other node".to_owned(),
-            |reason| format!("no other node can take it ({reason})"),
-        )
-    })
+    others()
+        .filter(|node| group.refusal(state, node, true).is_none())
+        .min_by_key(rank)
+        .ok_or_else(|| {
+            let first = others().find_map(|node| group.refusal(state, node, true));
+            first.map_or_else(
+                || "there is no other node".to_owned(),
+                |reason| format!("no other node can take it ({reason})"),
+            )
+        })
+        .map_err(Into::into)
 }
 
 /// Starts the moves of drained nodes.

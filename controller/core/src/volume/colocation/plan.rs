@@ -9,6 +9,7 @@ use std::path::Path;
 use container_spec::isolation::NetworkMode;
 use container_spec::mount::{Kind, Mount, Storage};
 
+use crate::placement::PlacementError;
 use crate::spec::{Affinity, Placement};
 use crate::text::list;
 use crate::volume::survey::{self, Answers, Survey};
@@ -86,7 +87,7 @@ pub fn survey(
     stack: &str,
     specs: &mut Vec<ServiceSpec>,
     answers: &Answers,
-) -> Result<Survey, String> {
+) -> Result<Survey, PlacementError> {
     for spec in specs.iter_mut() {
         spec.affinity = Affinity::default();
     }

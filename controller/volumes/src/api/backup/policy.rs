@@ -59,7 +59,7 @@ fn schedule(at: &str, time_zone: String, backup: &Backup) -> Result<Schedule, St
         return Err("every: with a time of day it must be whole days, such as 1d".to_owned());
     }
     let schedule = Schedule { cron: format!("{} {} * * *", time.minute(), time.hour()), time_zone };
-    calendar::check(&schedule).map(|()| schedule)
+    calendar::check(&schedule).map(|()| schedule).map_err(Into::into)
 }
 
 fn settings(policy: &v1::BackupPolicy) -> Result<Backup, String> {
@@ -70,8 +70,10 @@ fn settings(policy: &v1::BackupPolicy) -> Result<Backup, String> {
         .filter(|(_, value)| !value.is_empty())
         .map(|(key, value)| (format!("backup-{key}"), (*value).to_owned()))
         .collect();
-    let backup =
-        Options::parse(&given).map_err(|rule| rule.replace("backup-", ""))?.backup.unwrap_or_default();
+    let backup = Options::parse(&given)
+        .map_err(|rule| rule.to_string().replace("backup-", ""))?
+        .backup
+        .unwrap_or_default();
     match backup.keeps_less_than_its_interval() {
         true => Err("keep: is shorter than the time between two backups".to_owned()),
         false => Ok(Backup { secret: String::new(), ..backup }),
@@ -80,7 +82,7 @@ fn settings(policy: &v1::BackupPolicy) -> Result<Backup, String> {
 
 pub(super) fn keys(secret: &[u8]) -> Result<Keys, Status> {
     let invalid = |why: String| Status::invalid_argument(format!("the secret is invalid: {why}"));
-    match Keys::parse(secret).map_err(invalid)? {
+    match Keys::parse(secret).map_err(|error| invalid(error.into()))? {
         _ if secret.len() > MAX_SECRET_BYTES => {
             Err(invalid(format!("it has more than {MAX_SECRET_BYTES} bytes")))
         }

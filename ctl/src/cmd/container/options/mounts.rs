@@ -43,7 +43,7 @@ impl Mounts {
         })?;
         for text in &self.volume {
             let short::Parsed { mut mount, labelled } =
-                short::parse(text, Some(&directory)).map_err(usage)?;
+                short::parse(text, Some(&directory)).map_err(|error| usage(error.into()))?;
             if mount.kind == mount::Kind::Volume {
                 mount.volume.driver.clone_from(&self.volume_driver);
             }
@@ -55,7 +55,7 @@ impl Mounts {
             mounts.push(mount);
         }
         for text in &self.mount {
-            mounts.push(long::parse(text, &directory).map_err(usage)?);
+            mounts.push(long::parse(text, &directory).map_err(|error| usage(error.into()))?);
         }
         for text in &self.tmpfs {
             let (target, options) = text.split_once(':').unwrap_or((text, ""));

@@ -24,7 +24,7 @@ pub(super) fn grace(text: &str) -> Result<u32, String> {
 /// Reads `size=SIZE`, the only option of storage there is.
 pub(super) fn storage(text: &str) -> Result<u64, String> {
     match text.split_once('=') {
-        Some(("size", size)) => container_spec::notation::size(size),
+        Some(("size", size)) => container_spec::notation::size(size).map_err(Into::into),
         _ => Err(format!("{text:?} is not known; only size=SIZE is, for example size=2g")),
     }
 }
