@@ -44,7 +44,7 @@ pub enum Failure {
     Metrics(SocketAddr, #[source] std::io::Error),
     /// The controller does not accept `--controller-arg`.
     #[error("cannot use --controller-arg: {0}; see `controller --help`")]
-    ControllerOptions(String),
+    ControllerOptions(agent_membership::controller::InvalidOptions),
     /// Something the operating system refused.
     #[error("{0}: {1}")]
     System(&'static str, #[source] std::io::Error),

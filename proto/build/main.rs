@@ -54,7 +54,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     compiler.include_imports(true).include_source_info(true).open_files(files)?;
     fs::write(out.join("rules.rs"), rules::table(&compiler.descriptor_pool())?)?;
     config().compile_fds(compiler.file_descriptor_set())?;
-    fs::write(out.join("descriptors"), compiler.include_source_info(false).encode_file_descriptor_set())?;
+    fs::write(out.join("descriptors"), compiler.encode_file_descriptor_set())?;
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use tower::{ServiceExt as _, service_fn};
 use crate::rules::{Daemon, RPCS};
 
 /// All `.proto` files, as an encoded `FileDescriptorSet`.
-const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors"));
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors"));
 
 /// Adds both versions of reflection to the services of a daemon.
 pub fn add_to(routes: Routes, daemon: Daemon) -> Routes {

@@ -16,6 +16,7 @@ mod observe;
 mod options;
 mod registry;
 mod registry_faults;
+mod released;
 mod routes;
 mod same_image;
 mod scaling;

@@ -5,6 +5,7 @@
 //! `debian/man` turns them into man pages, and knows only the Markdown that is written here.
 #![forbid(unsafe_code)]
 
+pub mod released;
 mod row;
 
 use std::path::{Path, PathBuf};
@@ -24,11 +25,12 @@ pub enum Layout {
     PagePerGroup,
 }
 
-/// Compares a program's pages with its command line.
+/// Compares a program's pages, and its released flags, with its command line.
 ///
 /// # Panics
 /// If a page is stale or missing, or if there is one for a group that no longer exists.
 pub fn check(program: Command, layout: Layout) {
+    released::Surface::of_program(program.clone()).check(program.get_name());
     let prefix = format!("{}-", program.get_name());
     let pages = render(program, layout);
     for page in &pages {
@@ -43,10 +45,19 @@ pub fn check(program: Command, layout: Layout) {
     }
 }
 
-/// `docs/reference`, seen from the package under test, which is a folder at the top of the repository.
-fn folder() -> PathBuf {
+/// The top of the repository, above the package under test.
+fn repository() -> PathBuf {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").expect("Cargo runs the test");
-    Path::new(&package).join("../docs/reference")
+    Path::new(&package)
+        .ancestors()
+        .find(|folder| folder.join("Cargo.lock").exists())
+        .expect("a workspace")
+        .to_owned()
+}
+
+/// `docs/reference`.
+pub fn folder() -> PathBuf {
+    repository().join("docs/reference")
 }
 
 struct Page {

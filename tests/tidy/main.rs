@@ -6,6 +6,8 @@
 //! Deliberately absent: anything that rustc, clippy or rustfmt can tell.
 
 mod boundaries;
+mod cycles;
+mod errors;
 mod heads;
 mod imports;
 mod manifests;
@@ -28,6 +30,19 @@ fn check(rule: &str, files: &[File], judge: impl Fn(&File) -> Vec<Violation>) {
 #[test]
 fn every_crate_keeps_its_boundary() {
     check("a crate imports what it must not", &tree::manifests(), boundaries::judge);
+}
+
+#[test]
+fn top_level_modules_form_no_cycle() {
+    let sources = tree::sources();
+    let roots: Vec<File> =
+        sources.iter().filter(|file| file.path.ends_with("/src/lib.rs")).cloned().collect();
+    check("an import cycle", &roots, |root| cycles::judge(root, &sources));
+}
+
+#[test]
+fn errors_that_cross_a_crate_have_a_type() {
+    check("a String as an error", &tree::sources(), errors::judge);
 }
 
 #[test]

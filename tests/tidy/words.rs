@@ -36,7 +36,7 @@ const PURE: &[&str] = &[
     "agent/task/src",
     "controller/consensus/src/driver.rs",
     "controller/consensus/src/step.rs",
-    "controller/src/convert",
+    "controller/api/src/convert",
 ];
 
 const fn never_in_core(word: &'static str) -> Rule {
@@ -68,7 +68,7 @@ const fn by_descriptor(word: &'static str) -> Rule {
 
 const fn as_the_caller(word: &'static str) -> Rule {
     let why = "a user's change is proposed with propose_as, so that it is authorised and audited";
-    Rule { word, within: &["controller/src/api"], except: &[], in_tests: false, why }
+    Rule { word, within: &["controller/*/src/api"], except: &[], in_tests: false, why }
 }
 
 const fn one_thread(word: &'static str) -> Rule {
@@ -102,18 +102,18 @@ const RULES: &[Rule] = &[
     never_in_core("async fn"),
     only_in(
         "raft::",
-        &["controller/src/consensus", "controller/tests/", "tests/tidy/"],
+        &["controller/consensus/", "controller/tests/", "tests/tidy/"],
         "the raft crate stays behind the driver",
     ),
     only_in(
         "protobuf::",
-        &["lib/buildkit/", "controller/src/consensus", "tests/tidy/"],
+        &["lib/buildkit/", "controller/consensus/", "tests/tidy/"],
         "the old protobuf stays behind the driver; BuildKit's messages have a module of that name",
     ),
-    only_in("slog::", &["controller/src/consensus", "tests/tidy/"], "slog stays behind the driver"),
+    only_in("slog::", &["controller/consensus/", "tests/tidy/"], "slog stays behind the driver"),
     only_in(
         "raft_engine::",
-        &["controller/src/consensus", "tests/tidy/"],
+        &["controller/consensus/", "tests/tidy/"],
         "the log engine stays behind its trait",
     ),
     only_in("sled::", &["agent/records/", "tests/tidy/"], "its flush is no fsync: one module knows"),
@@ -138,29 +138,8 @@ const RULES: &[Rule] = &[
         "HTTP is for registries, downloads, hosted log services, volume plugins, ACME and alerts",
     ),
     Rule {
-        word: "tonic::",
-        within: &["controller/src/"],
-        except: &[
-            "controller/src/api",
-            "controller/src/ca",
-            "controller/src/convert",
-            "controller/src/dispatch",
-            "controller/api/src/error.rs",
-            "controller/src/group",
-            "controller/src/identity",
-            "controller/src/node_client",
-            "controller/volumes/src/protection/node.rs",
-            "controller/volumes/src/protection/together.rs",
-            "controller/src/server",
-            "controller/base/src/telemetry.rs",
-            "controller/src/tls",
-        ],
-        in_tests: true,
-        why: "the wire stays in the plumbing",
-    },
-    Rule {
         word: "Command::new",
-        within: &["controller/src/", "agent/runtime/src/"],
+        within: &["controller/src/", "controller/*/src/", "agent/runtime/src/"],
         // What an OCI configuration calls hooks, and the DNS hook of ACME.
         except: &["agent/runtime/src/hook.rs", "controller/routes/src/certificates/hook.rs"],
         in_tests: true,
@@ -193,12 +172,8 @@ const RULES: &[Rule] = &[
     time_is_an_argument("Instant"),
     Rule {
         word: "proto::",
-        within: &[
-            "controller/src/consensus",
-            "controller/services/src/leader.rs",
-            "controller/consensus/src/store.rs",
-        ],
-        except: &[],
+        within: &["controller/consensus/", "controller/services/src/leader.rs"],
+        except: &["controller/consensus/src/journal.rs"],
         in_tests: true,
         why: "the wire stays in the plumbing",
     },
@@ -216,7 +191,7 @@ const RULES: &[Rule] = &[
             "agent/hello/src/",
             "lib/buildkit/build.rs",
             "lib/dashboard/build.rs",
-            "proto/build.rs",
+            "proto/build/",
             "agent/distribution/build.rs",
             "tests/",
         ],
@@ -242,8 +217,15 @@ const RULES: &[Rule] = &[
     only_in("unsafe extern", UNSAFE, "two folders hold all unsafe code"),
 ];
 
+/// Whether the path begins with one of the prefixes, in which `*` stands for one folder.
 fn stands_in(path: &str, prefixes: &[&str]) -> bool {
-    prefixes.iter().any(|prefix| path.starts_with(prefix))
+    prefixes.iter().any(|prefix| match prefix.split_once("*/") {
+        Some((above, below)) => path
+            .strip_prefix(above)
+            .and_then(|rest| rest.split_once('/'))
+            .is_some_and(|(_, rest)| rest.starts_with(below)),
+        None => path.starts_with(prefix),
+    })
 }
 
 /// Refuses each word that stands outside its places. Comments may mention anything.

@@ -43,6 +43,7 @@ impl ClusterVolumes {
         }
     }
 
+    /// Streams the files of a volume as an archive.
     pub fn export(&self, name: &str) -> Result<ReceiverStream<Piece>, Fault> {
         self.store().get(name)?;
         let stored = self.store().stored(name).ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;

@@ -71,10 +71,13 @@ pub enum Fault {
     /// The other node is not ready for it yet.
     #[error("{0}")]
     Busy(String),
+    /// A volume driver or one of its tools has failed.
     #[error(transparent)]
     Storage(#[from] storage::Error),
+    /// The container engine has failed.
     #[error("{}", describe(.0))]
     Engine(#[from] EngineError),
+    /// This node has no such volume or snapshot.
     #[error("{0}")]
     NotFound(String),
 }
@@ -385,7 +388,7 @@ impl ClusterVolumes {
             let is_held =
                 |name: &&String| self.assignment(name).is_some_and(|it| it.role() == AssignedRole::Holder);
             if let Some(name) = needed.iter().find(|name| !is_held(name)) {
-                return Err(format!("volume {name} is not on this node"));
+                return Err(format!("volume {name} is not on this node").into());
             }
             let mut is_ready = true;
             for assigned in self.assignments().into_iter().filter(|it| it.role() != AssignedRole::Copy) {
@@ -403,7 +406,7 @@ impl ClusterVolumes {
                 let is_usable = has_left || rules::is_usable(disk, &assigned);
                 if let Some(error) = self.remember(name, |memory| memory.error.clone()).filter(|_| !is_usable)
                 {
-                    return Err(format!("volume {name}: {error}"));
+                    return Err(format!("volume {name}: {error}").into());
                 }
                 is_ready &= is_usable && self.obstacle(name).is_none();
             }

@@ -32,6 +32,7 @@ impl ClusterVolumes {
         self.assignments().iter().any(|assigned| assigned.replacement == key)
     }
 
+    /// Deletes volumes from the trash for good.
     pub async fn empty_trash(&self, keys: &[String]) -> Result<(), Fault> {
         for entry in self.trash().into_iter().filter(|entry| keys.contains(&entry.key)) {
             if !self.is_replacement(&entry.key) {

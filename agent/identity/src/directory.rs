@@ -8,6 +8,7 @@ use parking_lot::RwLock;
 
 static NODES: RwLock<BTreeMap<String, Ways>> = RwLock::new(BTreeMap::new());
 
+/// The further addresses of one node's API.
 #[derive(Debug, Clone, Copy)]
 pub struct Ways {
     /// In front of its NAT.
@@ -23,6 +24,7 @@ pub fn set(nodes: BTreeMap<String, Ways>) {
     *NODES.write() = nodes;
 }
 
+/// The further addresses of this node, if the overlay knows it.
 pub fn get(node_id: &str) -> Option<Ways> {
     NODES.read().get(node_id).copied()
 }

@@ -22,6 +22,7 @@ pub async fn dial(identity: &Identity, node_id: &str, address: &str) -> Result<C
         .map_err(|error| format!("HTTP/2: {error}").into())
 }
 
+/// Opens a TLS connection to a node, at the first of its addresses that works.
 pub async fn connect(
     identity: &Identity,
     node_id: &str,

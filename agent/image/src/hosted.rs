@@ -4,7 +4,6 @@
 //! A **copy** is a record, named `REPOSITORY@DIGEST`, that keeps one manifest and its blobs from being collected.
 
 use std::collections::BTreeSet;
-use std::io::{Read as _, Seek as _};
 use std::sync::Arc;
 
 use agent_records::{Batch, Durability};

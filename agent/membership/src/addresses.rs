@@ -33,10 +33,14 @@ pub struct Addresses {
     pub(super) interfaces: BTreeMap<IpAddr, String>,
 }
 
+/// The addresses that init or join have chosen in place of the agent's flags.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAddresses {
+    /// In place of `--listen`.
     pub listen: SocketAddr,
+    /// In place of `--advertise`.
     pub advertise: String,
+    /// In place of `--data-address`.
     pub data_address: Option<IpAddr>,
 }
 

@@ -94,6 +94,7 @@ impl Publisher {
         }
     }
 
+    /// Follows the ports that services share with the router.
     pub fn shared(&self) -> watch::Receiver<SharedPorts> {
         self.shared.subscribe()
     }

@@ -55,7 +55,6 @@ pub(crate) fn sources<'a>(found: &'a LookupResponse, digest: &Digest) -> Vec<&'a
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::range::range;
 
     #[test]

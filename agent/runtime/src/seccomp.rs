@@ -22,11 +22,11 @@ use std::rc::Rc;
 
 use oci_spec::runtime::Arch;
 
-pub use compile::Instruction;
-pub use profile::ProfileError;
+use crate::capabilities::CapSet;
 use table::Table;
 
-use crate::capabilities::CapSet;
+pub use compile::Instruction;
+pub use profile::ProfileError;
 
 safe_text::message_error! {
     /// A user's seccomp profile that cannot be compiled.
@@ -72,4 +72,10 @@ impl FilterCache {
         filters.insert(capabilities, Rc::clone(&filter));
         Ok(filter)
     }
+}
+
+/// The numbers of this host's system calls by their names, for 64-bit or for 32-bit programs.
+pub fn system_calls(is_32_bit: bool) -> BTreeMap<&'static str, u32> {
+    let table = if is_32_bit { Table::COMPAT } else { Table::NATIVE };
+    table.numbers()
 }

@@ -35,7 +35,7 @@ pub(crate) fn all(task: &TaskAssignment, names: &Names, env: &[String]) -> Resul
             None => file.value.clone().unwrap_or_default().data,
             Some(template) => String::from_utf8(template.data.clone())
                 .map_err(|_| "it is not UTF-8 text".to_owned())
-                .and_then(|text| Template::of_file(&text)?.fill(&names.tree(), &find))
+                .and_then(|text| Template::of_file(&text)?.fill(&names.tree(), &find).map_err(Into::into))
                 .map_err(|why| format!("{} {} cannot be rendered: {why}", word(wanted), wanted.source))?
                 .into_bytes(),
         };

@@ -49,6 +49,7 @@ pub fn broken(field: impl Into<String>, rule: impl Into<String>) -> SpecError {
     SpecError { field: field.into(), rule: rule.into() }
 }
 
+/// The error for an enum value that this version does not know.
 pub fn unknown(field: impl Into<String>, number: i32, what: &str) -> SpecError {
     broken(field, format!("{number} is no {what} this version knows"))
 }

@@ -5,6 +5,7 @@ use controller_core::State;
 use controller_core::object::alert::{Finding, Severity};
 use proto::v1;
 
+/// A finding as a message, with whether it is silenced.
 pub fn to_wire(state: &State, finding: Finding) -> v1::Finding {
     let alerting = state.alerting();
     let of_alert = || {
@@ -23,6 +24,7 @@ pub fn to_wire(state: &State, finding: Finding) -> v1::Finding {
     }
 }
 
+/// A severity as the API names it.
 pub fn severity_to_wire(severity: Severity) -> v1::Severity {
     match severity {
         Severity::Info => v1::Severity::Info,

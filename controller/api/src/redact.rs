@@ -20,10 +20,12 @@ pub fn logs_denied(user: &User) -> ApiError {
     ))
 }
 
+/// Hides the values in the services of a stack.
 pub fn stack(stack: &mut v1::Stack) {
     stack.services.iter_mut().for_each(service);
 }
 
+/// Hides the values in a service.
 pub fn service(service: &mut v1::Service) {
     for spec in service.spec.iter_mut().chain(service.previous_spec.as_deref_mut()) {
         spec.container.iter_mut().for_each(container);
@@ -32,6 +34,7 @@ pub fn service(service: &mut v1::Service) {
     }
 }
 
+/// Hides the values in a revision.
 pub fn revision(revision: &mut v1::Revision) {
     revision.container.iter_mut().for_each(container);
     revision.options.iter_mut().for_each(hooks);

@@ -8,8 +8,11 @@ const MAX_BACKLOG: usize = 50_000;
 /// The events of all changes after version `after`, up to version `until`, which the log does not have yet.
 #[derive(Debug)]
 pub struct Backlog {
+    /// The state's version before the first of these events.
     pub after: u64,
+    /// Its version after the last.
     pub until: u64,
+    /// The events, oldest first.
     pub records: Vec<Record>,
 }
 

@@ -14,6 +14,7 @@ use crate::Context;
 /// How often a range is chosen anew because somebody else got it first.
 const ATTEMPTS: usize = 5;
 
+/// Handles `Control/CreateNetwork`.
 pub async fn create(
     context: &Context,
     caller: &Caller,
@@ -45,6 +46,7 @@ pub async fn create(
     Err(ApiError::NotLeading)
 }
 
+/// Handles `Control/ListNetworks`.
 pub fn list(context: &Context, request: &v1::ListNetworksRequest) -> v1::ListNetworksResponse {
     let state = context.store.state();
     let shown = state.networks().filter(|network| matches(&state, network, &request.filters));
@@ -53,12 +55,14 @@ pub fn list(context: &Context, request: &v1::ListNetworksRequest) -> v1::ListNet
     v1::ListNetworksResponse { networks }
 }
 
+/// Handles `Control/GetNetwork`.
 pub fn get(context: &Context, request: &v1::GetNetworkRequest) -> Result<v1::GetNetworkResponse, ApiError> {
     let state = context.store.state();
     let network = find::network(&state, &request.network)?;
     Ok(v1::GetNetworkResponse { network: Some(convert::network(&state, network)) })
 }
 
+/// Handles `Control/RemoveNetwork`.
 pub async fn remove(
     context: &Context,
     caller: &Caller,

@@ -47,6 +47,7 @@ fn node(node: &FabricNode) -> v1::FabricNode {
     }
 }
 
+/// A network as a message for agents.
 pub fn fabric_network(network: &Network) -> v1::FabricNetwork {
     let spec = &network.spec;
     v1::FabricNetwork {

@@ -21,6 +21,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// Of one session.
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
+    /// The agent's last report.
     pub report: Option<v1::NodeHealth>,
     /// `None` until it is known.
     pub dialled: Option<Result<(), String>>,
@@ -61,10 +62,12 @@ impl Observations {
         self.0.lock().get(node)?.upgrade()
     }
 
+    /// Whether the node is connected to this controller.
     pub fn has_session(&self, node: &NodeId) -> bool {
         self.get(node).is_some()
     }
 
+    /// The health of all connected nodes.
     pub fn all(&self) -> BTreeMap<NodeId, NodeHealth> {
         let mut all = self.0.lock();
         all.retain(|_, observation| observation.strong_count() > 0);

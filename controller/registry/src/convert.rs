@@ -4,6 +4,7 @@ use controller_core::State;
 use controller_core::object::registry::{Access, Token};
 use proto::v1::{self, RegistryAccess};
 
+/// Parses the access of a token.
 pub fn registry_access(access: RegistryAccess) -> Access {
     match access {
         RegistryAccess::Pull => Access::Pull,

@@ -31,6 +31,7 @@ impl Grant {
         Self::Repository(name.to_owned(), clock().plus(LIFETIME))
     }
 
+    /// A grant to fetch this image from other nodes, for an hour.
     pub fn image(reference: &str) -> Self {
         Self::Image(reference.to_owned(), clock().plus(LIFETIME))
     }

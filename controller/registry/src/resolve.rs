@@ -53,6 +53,7 @@ pub enum Lookup {
 /// Why an image's name has no digest.
 #[derive(Debug)]
 pub struct Unresolved {
+    /// For the user.
     pub reason: String,
     /// The registry is down, as opposed to refusing.
     is_outage: bool,

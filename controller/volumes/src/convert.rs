@@ -23,6 +23,7 @@ const MAX_REPOSITORY_BYTES: usize = 8192;
 /// Without `max-loss`, a copy is behind when it has missed three updates, and is older than this.
 const MIN_BEHIND: Duration = Duration::from_secs(60);
 
+/// A duration as messages carry it.
 pub fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -21,7 +21,7 @@ use crate::convert::milliseconds;
 use crate::{Context, inventory, protection};
 
 /// What one session has been told.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Told {
     version: Option<u64>,
     volumes: v1::VolumeAssignments,

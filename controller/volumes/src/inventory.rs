@@ -20,6 +20,7 @@ pub(crate) fn labels(mut labels: BTreeMap<String, String>) -> BTreeMap<String, S
     labels
 }
 
+/// Parses a volume that a node has found on its disk.
 pub fn disk_volume(volume: v1::DiskVolume) -> Option<DiskVolume> {
     let v1::DiskVolume { name, id, epoch, is_live, is_sealed, is_plain, size_bytes, labels: given } = volume;
     let is_valid = is_volume_name(&name) && id.max(epoch) < MAX_NUMBER && size_bytes <= MAX_SIZE;
@@ -59,6 +60,7 @@ pub fn inventory(inventory: v1::Inventory) -> Inventory {
     }
 }
 
+/// Parses a node's report of its trash.
 pub fn trash(request: v1::ReportTrashRequest) -> Trash {
     let entries = request.entries.into_iter().filter(|entry| is_volume_name(&entry.key));
     let entry = |entry: v1::TrashEntry| {

@@ -29,6 +29,7 @@ use crate::Context;
 
 /// No volume's name begins with an underscore.
 pub const STATE_REPOSITORY: &str = "_cluster";
+/// The restic repository of built and pushed images.
 pub const IMAGES_REPOSITORY: &str = "_images";
 const PURPOSE: &str = "keys of the cluster's backups";
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -77,6 +78,7 @@ pub(crate) async fn audit(
     Ok(context.store.propose_checked(note).await.map(drop)?)
 }
 
+/// Encrypts the password and credentials of backups for the Raft log.
 pub fn seal(ca: &Ca, secret: &[u8]) -> Result<Sealed, CaError> {
     Ok(Sealed(ca.seal(PURPOSE, secret)?.into()))
 }

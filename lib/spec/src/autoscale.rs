@@ -253,7 +253,7 @@ mod tests {
             ("min=0,scale-down-delay=1s", "at least 5s"),
         ] {
             let error = typed.parse::<Autoscale>().unwrap_err();
-            assert!(error.contains(reason), "{typed}: {error}");
+            assert!(error.to_string().contains(reason), "{typed}: {error}");
         }
     }
 }

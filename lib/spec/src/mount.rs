@@ -374,7 +374,7 @@ mod tests {
     }
 
     fn checked(mut mount: Mount) -> Result<String, ParseError> {
-        mount.check().map(|()| mount.target).map_err(|error| error.to_string())
+        mount.check().map(|()| mount.target).map_err(|error| error.to_string()).map_err(Into::into)
     }
 
     #[test]
@@ -398,7 +398,7 @@ mod tests {
         }
         let driver = VolumeOptions { driver: cluster::DRIVER.into(), ..VolumeOptions::default() };
         let anonymous = Mount { volume: driver, ..mount(Kind::Volume, "", "/x") };
-        assert!(checked(anonymous).unwrap_err().contains("needs a name"));
+        assert!(checked(anonymous).unwrap_err().to_string().contains("needs a name"));
     }
 
     #[test]

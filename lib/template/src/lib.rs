@@ -70,7 +70,7 @@ mod tests {
             "state": {"exit_code": 3, "health": null},
             "Labels": {"part": "db", "x.y": "1"},
         });
-        template.parse::<Template>()?.render(&value)
+        template.parse::<Template>()?.render(&value).map_err(Into::into)
     }
 
     #[test]
@@ -134,7 +134,7 @@ mod tests {
             ("secret", "long") => Ok("s".repeat(500 << 10)),
             _ => Err(format!("no {kind} {name}")),
         };
-        Template::of_file(text)?.fill(&value, &find)
+        Template::of_file(text)?.fill(&value, &find).map_err(Into::into)
     }
 
     #[test]

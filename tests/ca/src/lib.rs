@@ -38,6 +38,7 @@ impl Authority {
         Self { issuer: CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap() }
     }
 
+    /// The root certificate.
     pub fn root(&self) -> CertificateDer<'static> {
         self.issuer.der().clone()
     }

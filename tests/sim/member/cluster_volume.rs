@@ -1,7 +1,6 @@
 //! What a controller does for cluster volumes outside of its decisions: takes reports, renews leases, and starts the moves
 //! and failovers that people ask for.
 
-use controller_api::convert;
 use controller_consensus::RaftInput;
 use controller_core::command::VolumeChange;
 use controller_core::volume::cluster::group::Groups;

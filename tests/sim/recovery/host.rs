@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use agent_task::volume as rules;
 use agent_task::volume::{OnDisk, Step};
-use controller_api::convert;
 use controller_core::command::protection::{Inventory, ProtectionChange, RunningTask};
 use controller_core::command::{VolumeChange, VolumeNews, VolumeReport};
 use controller_core::object::protection::{DiskVolume, Trash};

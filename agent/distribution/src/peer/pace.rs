@@ -15,6 +15,7 @@ pub struct Pace {
 }
 
 impl Pace {
+    /// A rate limit, in bytes per second.
     pub fn new(rate: u64) -> Self {
         Self { rate: rate.max(1), free_at: Mutex::new(Instant::now()) }
     }

@@ -234,7 +234,7 @@ mod tests {
     fn what_is_no_such_instruction_is_refused_with_its_text() {
         for text in ["RUN rm -rf /", "ENV", "ENV =x", "EXPOSE none", "EXPOSE 0", "LABEL", "", "COPY a b"] {
             let fault = text.parse::<Instruction>().unwrap_err();
-            assert!(fault.contains(&format!("{text:?}")), "{fault}");
+            assert!(fault.to_string().contains(&format!("{text:?}")), "{fault}");
         }
     }
 }

@@ -7,7 +7,7 @@ use proto::v1::identity_server::Identity as IdentityService;
 use proto::v1::{self, IssueRequest, IssueResponse, RenewRequest, RenewResponse};
 use rustls::pki_types::ServerName;
 use test_ca::{Authority, CLUSTER};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request, Response};
 
 use super::*;
 use crate::tls;

@@ -10,8 +10,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-pub(crate) use self::code::TABLES;
-
 /// How the call is made.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Gate {
@@ -25,8 +23,7 @@ const BASE: u32 = 0x40_0000;
 
 /// The number of a call of 32-bit programs.
 pub(crate) fn compat_number(name: &str) -> u32 {
-    let number = TABLES[1].lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    number.and_then(|number| number.parse().ok()).expect("the table has it")
+    agent_runtime::seccomp::system_calls(true)[name]
 }
 
 /// Writes a program to `path`: it makes call `number` with `arguments` and exits with the error it got, or 0.

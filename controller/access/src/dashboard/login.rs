@@ -44,6 +44,7 @@ pub struct LoginApi {
 }
 
 impl LoginApi {
+    /// `url` is where this controller serves the dashboard, if it does.
     pub fn new(context: Context, url: Option<DashboardUrl>) -> Self {
         Self { context, url, codes: Arc::default() }
     }

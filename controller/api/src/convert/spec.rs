@@ -119,6 +119,7 @@ fn network_from_wire(network: v1::ServiceNetwork) -> Result<ServiceNetwork, Spec
     Ok(ServiceNetwork { network: network.network, aliases: network.aliases, addresses })
 }
 
+/// Parses the container of a service.
 pub fn container_from_wire(spec: v1::ContainerSpec) -> Result<ContainerSpec, SpecError> {
     let files = spec.files.into_iter().enumerate();
     Ok(ContainerSpec {
@@ -146,6 +147,7 @@ fn logging_from_wire(logging: v1::Logging) -> Logging {
     Logging { driver: logging.driver, options: logging.options.into_iter().collect() }
 }
 
+/// Parses a published port; `index` names it in errors.
 pub fn port_from_wire(index: usize, port: &v1::PublishedPort) -> Result<PublishedPort, SpecError> {
     let number = |side: &str, number: u32| match u16::try_from(number) {
         Ok(number) if number != 0 => Ok(number),
@@ -186,6 +188,7 @@ pub(super) fn resources_from_wire(resources: v1::Resources) -> Resources {
     Resources { nano_cpus: resources.nano_cpus, memory_bytes: resources.memory_bytes, pids: resources.pids }
 }
 
+/// The specification of a service as a message.
 pub fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
     v1::ServiceSpec {
         name: spec.name.clone(),
@@ -251,6 +254,7 @@ fn logging_to_wire(logging: &Logging) -> Option<v1::Logging> {
     (!is_default).then(|| v1::Logging { driver, options: options.into_iter().collect() })
 }
 
+/// A published port as a message.
 pub fn port_to_wire(port: &PublishedPort) -> v1::PublishedPort {
     let protocol = match port.protocol {
         Protocol::Tcp => v1::Protocol::Tcp,

@@ -15,6 +15,7 @@ const MAX_PATHS: usize = 320;
 const MAX_PROBLEMS: usize = 32;
 const MAX_ID_BYTES: usize = 64;
 
+/// The settings and relays as a message.
 pub fn to_wire(underlay: &Underlay) -> v1::Underlay {
     let encryption = match underlay.settings.encryption {
         Encryption::Off => v1::Encryption::Off,
@@ -28,6 +29,7 @@ pub fn to_wire(underlay: &Underlay) -> v1::Underlay {
     }
 }
 
+/// Parses a change of the settings.
 pub fn change(request: &v1::SetUnderlayRequest) -> Result<Change, SpecError> {
     let parse = |text: &str| {
         text.parse::<Subnet>().map_err(|error| broken("trusted_networks", cut(error.to_string())))
@@ -54,6 +56,7 @@ pub fn bounded(report: v1::NodeHealth) -> v1::NodeHealth {
     }
 }
 
+/// The problems and broken paths in a node's report.
 pub fn health(report: &v1::NodeHealth) -> NodeHealth {
     let fault = |path: &v1::NodePath| {
         let port = if path.is_encrypted { report.tunnel_port } else { report.data_port };

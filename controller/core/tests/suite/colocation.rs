@@ -21,7 +21,7 @@ fn plan(cluster: &Cluster, specs: &mut Vec<ServiceSpec>, found: &[(&str, &str)])
     for (node, name) in found {
         answers.entry(cluster.node(node).id).or_default().insert((*name).to_owned(), Found::default());
     }
-    colocation::plan::survey(&cluster.state, "app", specs, &answers)
+    colocation::plan::survey(&cluster.state, "app", specs, &answers).map_err(Into::into)
 }
 
 fn deploy(mut specs: Vec<ServiceSpec>, found: &[(&str, &str)]) -> (Cluster, String) {

@@ -18,7 +18,7 @@ fn surveyed(
     for (node, name, found) in found {
         answers.entry(cluster.node(node).id).or_default().insert((*name).to_owned(), found.clone());
     }
-    survey(&cluster.state, "app", specs, &answers)
+    survey(&cluster.state, "app", specs, &answers).map_err(Into::into)
 }
 
 fn on<'a>(nodes: &[&'a str], name: &'a str) -> Vec<(&'a str, &'a str, Found)> {

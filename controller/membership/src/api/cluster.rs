@@ -9,6 +9,7 @@ use proto::v1;
 
 use crate::Context;
 
+/// Handles `Control/GetCluster`.
 pub fn get(context: &Context) -> v1::GetClusterResponse {
     let state = context.store.state();
     let raft = context.store.status();

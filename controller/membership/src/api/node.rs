@@ -7,6 +7,7 @@ use proto::v1;
 
 use crate::Context;
 
+/// Handles `Control/ListNodes`.
 pub fn list(context: &Context, constraints: &[String]) -> v1::ListNodesResponse {
     let state = context.store.state();
     let shown =

@@ -14,6 +14,7 @@ const DEFAULT_LIFE: Duration = Duration::from_secs(60 * 60);
 /// A token that leaks should have expired long ago.
 const MAX_LIFETIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
+/// Handles `Control/CreateJoinToken`.
 pub async fn create(
     context: &Context,
     caller: &Caller,

@@ -8,6 +8,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::Context;
 
+/// Handles `Control/WatchEvents`.
 pub fn open(context: &Context, request: v1::WatchEventsRequest) -> Responses<v1::WatchEventsResponse> {
     let (sender, answers) = mpsc::channel(1);
     let context = context.clone();

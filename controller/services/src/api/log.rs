@@ -35,6 +35,7 @@ type Batch = Vec<v1::ServiceLogsResponse>;
 type Sender = mpsc::Sender<Result<v1::ServiceLogsResponse, Status>>;
 pub(super) type Lines = BoxStream<'static, Result<v1::ServiceLogsResponse, Status>>;
 
+/// Handles `Control/ServiceLogs`.
 pub async fn open(
     context: &Context,
     caller: Caller,

@@ -14,6 +14,7 @@ use proto::v1;
 use super::one_off;
 use crate::Context;
 
+/// Handles `Control/CreateService`.
 pub async fn create(
     context: &Context,
     caller: &Caller,
@@ -45,6 +46,7 @@ pub async fn create(
     Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings })
 }
 
+/// Handles `Control/UpdateService`.
 pub async fn update(
     context: &Context,
     caller: &Caller,
@@ -125,6 +127,7 @@ fn port_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
     )
 }
 
+/// Handles `Control/RemoveService`.
 pub async fn remove(
     context: &Context,
     caller: &Caller,
@@ -139,6 +142,7 @@ pub async fn remove(
     Ok(v1::RemoveServiceResponse {})
 }
 
+/// Handles `Control/GetService`.
 pub fn get(
     context: &Context,
     caller: &Caller,
@@ -149,6 +153,7 @@ pub fn get(
     Ok(v1::GetServiceResponse { service: Some(shown(&state, caller, service)) })
 }
 
+/// Handles `Control/ListServices`.
 pub fn list(context: &Context, caller: &Caller) -> v1::ListServicesResponse {
     let state = context.store.state();
     let mut services: Vec<_> = state.services().map(|service| shown(&state, caller, service)).collect();

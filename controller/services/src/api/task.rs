@@ -11,6 +11,7 @@ use proto::v1;
 
 use crate::Context;
 
+/// Handles `Control/ListTasks`.
 pub fn list(context: &Context, request: &v1::ListTasksRequest) -> Result<v1::ListTasksResponse, ApiError> {
     let state = context.store.state();
     if !request.id.is_empty() {

@@ -22,6 +22,7 @@ const MERGE: Duration = Duration::from_millis(50);
 
 type Sender = mpsc::Sender<Result<v1::WatchServiceResponse, Status>>;
 
+/// Handles `Control/WatchService`.
 pub fn open(
     context: &Context,
     caller: &Caller,

@@ -295,7 +295,10 @@ mod tests {
     fn a_secret_sets_only_the_password_and_the_keys_of_the_store() {
         for bad in ["sesame", "AWS_ACCESS_KEY_ID=sesame", "RESTIC_PASSWORD=x\nRESTIC_PASSWORD_COMMAND=sesame"]
         {
-            assert!(Keys::parse(bad.as_bytes()).is_err_and(|said| !said.contains("sesame")), "{bad}");
+            assert!(
+                Keys::parse(bad.as_bytes()).is_err_and(|said| !said.to_string().contains("sesame")),
+                "{bad}"
+            );
         }
     }
 }

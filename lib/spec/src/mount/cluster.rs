@@ -274,7 +274,11 @@ mod tests {
             ("backup-to=rclone:x backup-secret=s", "backup-to: "),
             ("backup-to=/b backup-secret=s backup-keep=0", "backup-keep: "),
         ] {
-            assert!(parsed(text).is_err_and(|error| error.contains(said)), "{text}: {:?}", parsed(text));
+            assert!(
+                parsed(text).is_err_and(|error| error.to_string().contains(said)),
+                "{text}: {:?}",
+                parsed(text)
+            );
         }
     }
 }

@@ -204,7 +204,7 @@ mod tests {
             ("\"type=bind", "without its end"),
         ] {
             let error = parsed(text).unwrap_err();
-            assert!(error.contains(words), "{text}: {error}");
+            assert!(error.to_string().contains(words), "{text}: {error}");
         }
     }
 }

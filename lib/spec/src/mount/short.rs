@@ -151,7 +151,7 @@ mod tests {
             ("/a:/b:slave,shared", "invalid mode"),
         ] {
             let error = parsed(text).unwrap_err();
-            assert!(error.contains(words), "{text}: {error}");
+            assert!(error.to_string().contains(words), "{text}: {error}");
         }
     }
 }

@@ -286,7 +286,7 @@ mod tests {
         let good = format!("# staff\r\n{}\r\n\r\nbob:$apr1$salt${}\n", bcrypt("05"), "b".repeat(22));
         assert_eq!(check_users(&good), Ok(()));
         for bad in ["", "# nobody", "ann:hunter2", "ann", "ann:$$apr1$$salt$$b", &bcrypt("15")] {
-            assert!(!check_users(bad).unwrap_err().contains("hunter2"), "{bad}");
+            assert!(!check_users(bad).unwrap_err().to_string().contains("hunter2"), "{bad}");
         }
     }
 }

@@ -11,8 +11,6 @@ use crate::lab::{Lab, Ran};
 use crate::probe::{self, Gate};
 
 const LIST: &str = include_str!("../../../src/seccomp/default.txt");
-const OF_64_BIT: &str = probe::TABLES[0];
-const OF_32_BIT: &str = probe::TABLES[1];
 
 const EPERM: i32 = 1;
 const ENOSYS: i32 = 38;
@@ -53,10 +51,10 @@ fn listed() -> BTreeMap<&'static str, Option<i32>> {
 }
 
 /// Numbers of a table that never reach the kernel, and the error of each.
-fn refused(table: &'static str) -> Vec<(u32, i32)> {
-    let known: BTreeMap<u32, &str> = lines(table)
-        .filter_map(|line| line.split_once(' '))
-        .map(|(name, number)| (number.parse().expect("a number"), name))
+fn refused(gate: Gate) -> Vec<(u32, i32)> {
+    let known: BTreeMap<u32, &str> = agent_runtime::seccomp::system_calls(gate == Gate::Compat)
+        .into_iter()
+        .map(|(name, number)| (number, name))
         .collect();
     let end = known.keys().rfind(|number| **number <= LAST).expect("numbers") + 1;
     let listed = listed();
@@ -66,7 +64,7 @@ fn refused(table: &'static str) -> Vec<(u32, i32)> {
         None => Some(ENOSYS),
     };
     // The kernel lets its own probes past every filter.
-    let numbers = (0..=LAST).filter(|number| table != OF_64_BIT || !KERNELS_OWN.contains(number));
+    let numbers = (0..=LAST).filter(|number| gate != Gate::Native || !KERNELS_OWN.contains(number));
     numbers.filter_map(|number| Some((number, -verdict(number)?))).collect()
 }
 
@@ -85,7 +83,7 @@ fn differing(lab: &Lab, gate: Gate, table: &[(u32, i32)], filtered: bool) -> Vec
 #[test]
 fn every_number_that_is_not_listed_is_refused_as_written() {
     let lab = Lab::new();
-    let table = refused(OF_64_BIT);
+    let table = refused(Gate::Native);
     assert!(table.len() > 500 && table.iter().any(|(_, error)| *error == -EPERM), "{}", table.len());
     assert_eq!(differing(&lab, Gate::Native, &table, true), [""; 0]);
     let without = differing(&lab, Gate::Native, &table, false);
@@ -102,7 +100,7 @@ fn no_number_of_x32_exists() {
 #[test]
 fn every_number_of_32_bit_programs_that_is_not_listed_is_refused_as_written() {
     let lab = Lab::new();
-    let table = refused(OF_32_BIT);
+    let table = refused(Gate::Compat);
     assert!(table.len() > 500 && table.iter().any(|(_, error)| *error == -EPERM), "{}", table.len());
     assert_eq!(differing(&lab, Gate::Compat, &table, true), [""; 0]);
     // unshare and keyctl, of which the kernel says something else: they are made where there is no filter.

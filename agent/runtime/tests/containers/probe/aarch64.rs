@@ -2,10 +2,6 @@
 
 use super::{BASE, Gate, elf_64};
 
-/// The numbers of the native and of the 32-bit calls.
-pub(crate) const TABLES: [&str; 2] =
-    [include_str!("../../../src/seccomp/aarch64.txt"), include_str!("../../../src/seccomp/arm.txt")];
-
 /// The data is a number and three arguments.
 const ONE_64: &[u32] = &[
     0x1000_0109, // adr x9, data

@@ -2,10 +2,6 @@
 
 use super::{Gate, elf_64};
 
-/// The numbers of the native and of the 32-bit calls.
-pub(crate) const TABLES: [&str; 2] =
-    [include_str!("../../../src/seccomp/x86_64.txt"), include_str!("../../../src/seccomp/i386.txt")];
-
 /// A program that makes call `number` with `arguments` and exits with the error it got, or 0.
 pub(super) fn one(gate: Gate, number: u32, arguments: [u32; 3]) -> Vec<u8> {
     let mut code = vec![0xb8]; // mov eax, number

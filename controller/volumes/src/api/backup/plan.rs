@@ -50,12 +50,17 @@ async fn freeze(context: &Context, state: &State, name: &str) -> Option<String> 
 }
 
 /// A deploy, as far as backups care.
+#[derive(Debug)]
 pub struct Deploy<'a> {
+    /// For calls to nodes.
     pub context: &'a Context,
+    /// The stack's name.
     pub stack: &'a str,
+    /// The state before the deploy.
     pub live: &'a State,
     /// With its new secrets.
     pub trial: &'a State,
+    /// The stack as it is to be deployed.
     pub wanted: &'a StackContent,
 }
 
