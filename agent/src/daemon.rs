@@ -115,7 +115,7 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
     served
 }
 
-/// What the engine is opened with.
+/// The engine's settings, from the command line.
 pub(crate) fn engine_config(config: &Config) -> Result<EngineConfig, Failure> {
     let keeper_program = std::env::current_exe()
         .map_err(|error| Failure::System("cannot find the agent's executable", error))?;

@@ -13,7 +13,7 @@ use agent_engine::CgroupLayout;
 use crate::config::Config;
 use crate::rootless;
 
-/// What keeps the agent from running here.
+/// A reason why the agent cannot run on this host.
 #[derive(Debug, thiserror::Error)]
 pub enum Obstacle {
     /// An ordinary user lacks something.
@@ -74,7 +74,7 @@ impl Obstacle {
     }
 }
 
-/// What the agent holds for as long as it runs.
+/// The locks and the listener that the agent holds while it runs.
 #[derive(Debug)]
 pub struct Held {
     /// Until these are dropped no other agent starts with its directories.

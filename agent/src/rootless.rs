@@ -27,7 +27,7 @@ pub(crate) const MARKER: &str = "rootless";
 /// Set for an agent that has started itself again under the user's systemd.
 const IN_SCOPE: &str = "ROADSTEAD_IN_SCOPE";
 
-/// What is missing, and what to do.
+/// A missing requirement of rootless mode, with its remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot run without root: {0}")]
 pub struct Error(String);

@@ -60,7 +60,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const LEAD_WITHIN: Duration = Duration::from_secs(30);
 /// Between two attempts to join, where nobody is there to make them.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
-/// What is left to do after the server has ended.
+/// How long background tasks may go on after the server has ended.
 const LINGER: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
@@ -242,7 +242,7 @@ async fn control(
     exile.map_or(served, |exile| Err(exile.into()))
 }
 
-/// What comes of some work; nothing when the controller is to stop before.
+/// The result of the work, or `None` if the controller is told to stop first.
 async fn unless<T>(stop: &mut (impl Future + Unpin), work: impl Future<Output = T>) -> Option<T> {
     tokio::select! {
         done = work => Some(done),
@@ -426,7 +426,7 @@ struct Mixed {
     log: String,
 }
 
-/// Says what went wrong, in one line, and returns the exit code for it.
+/// Prints the error on one line, and returns its exit code.
 fn report(error: &anyhow::Error) -> ExitCode {
     let mut words = error.to_string();
     // Some errors quote their cause, some leave that to whoever prints them.

@@ -54,7 +54,7 @@ pub enum ServerError {
     Transport(#[from] tonic::transport::Error),
 }
 
-/// What the server is made of.
+/// The handles and settings that the server needs.
 #[derive(Debug)]
 pub struct Services {
     /// State, and proposals to change it.

@@ -43,6 +43,7 @@ const SECRET: &[&str] = &[
 /// Bulk data, which is decoded without a copy.
 const BULK: &[&str] = &["GetLayerResponse", "RelayedBytes", "RsyncRequest", "TransferData"];
 
+#[expect(clippy::print_stdout, reason = "Cargo reads it")]
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={FOLDER}");
     let out = PathBuf::from(env::var("OUT_DIR")?);

@@ -50,7 +50,7 @@ fn add_fields(surface: &mut Surface, command: &str, path: &str, value: &Value) {
         Value::Number(_) => surface.add(command, format!("{path}=number")),
         Value::String(_) => surface.add(command, format!("{path}=string")),
         Value::Array(items) => {
-            items.iter().for_each(|item| add_fields(surface, command, &format!("{path}[]"), item))
+            items.iter().for_each(|item| add_fields(surface, command, &format!("{path}[]"), item));
         }
         Value::Object(fields) => fields
             .iter()

@@ -6,9 +6,8 @@ use crate::tree::{File, Violation};
 
 /// Whether the workspace has a crate of this name. Any may use the test kit.
 fn is_ours(name: &str) -> bool {
-    const PROGRAMS: [&str; 3] = ["agent", "controller", "ctl"];
     let is_member = include_str!("../../Cargo.toml").contains(&format!("\n{name} = {{ path = "));
-    name != "testkit" && (is_member || PROGRAMS.contains(&name))
+    name != "testkit" && is_member
 }
 
 /// Refuses a manifest without a boundary, and every import across one.

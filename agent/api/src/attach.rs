@@ -24,7 +24,7 @@ const FRAME_HEAD: usize = 8;
 /// Where output goes, and how it is said there.
 pub(crate) struct Output<T> {
     pub(super) to: mpsc::Sender<Result<T, Status>>,
-    /// Of some bytes, and whether they are of the error output.
+    /// Makes a message from bytes, and from whether they are of standard error.
     pub(super) say: fn(Vec<u8>, bool) -> T,
 }
 

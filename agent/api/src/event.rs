@@ -58,7 +58,7 @@ impl Events for Api {
     }
 }
 
-/// What somebody wants to know.
+/// The filters of a request for events.
 struct Wanted {
     since_ns: Option<u64>,
     until_ns: Option<u64>,

@@ -1,6 +1,6 @@
 //! The gRPC service `NodeControl` and those beside it: what this agent does on its own host. One
 //! resource per file; here requests are only handed on, each within the trace of
-//! its caller. Who may call is decided by [`agent_identity::server`], before.
+//! its caller. Who may call is decided by `agent_identity::server`, before.
 #![forbid(unsafe_code)]
 
 mod attach;
@@ -50,7 +50,7 @@ pub struct Api {
     pub builder: agent_build::Builder,
     /// Missing images.
     pub fetcher: Fetcher,
-    /// What is known of the cluster.
+    /// The state of the session with the controller.
     pub link: watch::Receiver<Link>,
     /// Its part in cluster volumes.
     pub volumes: agent_cluster_volumes::ClusterVolumes,

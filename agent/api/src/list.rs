@@ -41,7 +41,7 @@ pub(crate) async fn list(
     Ok(v1::ListContainersResponse { containers })
 }
 
-/// Those that are asked for, oldest first.
+/// The containers that match the request, oldest first.
 fn select(
     filters: &Filters,
     all: bool,

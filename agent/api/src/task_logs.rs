@@ -87,7 +87,7 @@ struct Batcher {
     allowed_services: Vec<String>,
     sender: mpsc::Sender<Result<v1::ReadTaskLogsResponse, Status>>,
     next: v1::ReadTaskLogsResponse,
-    /// Of the lines in `next`.
+    /// The size of the lines in `next`.
     bytes: usize,
 }
 

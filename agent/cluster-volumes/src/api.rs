@@ -16,9 +16,9 @@ use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
 const SAMPLE: Duration = Duration::from_secs(1);
 /// A directory's files that have changed this lately are taken to change during a move too.
 const BUSY_FILES_MS: u64 = 60_000;
-/// What a small server reads, sends and writes in a second.
+/// The assumed throughput of a move between small servers.
 const BYTES_PER_SECOND: u64 = 100 << 20;
-/// What the last pass takes without any data.
+/// The assumed duration of a move's last pass without any data.
 const FIXED_PAUSE_MS: u64 = 500;
 const MAX_SNAPSHOTS: usize = 100;
 const MAX_LABEL_BYTES: usize = 100;

@@ -45,14 +45,14 @@ struct Part {
     settings: AssignedBackup,
     repository: Repository,
     new: NewBackup,
-    /// Of a directory: files that have changed since then are read again.
+    /// For a directory volume: files that have changed since this time are read again.
     drafted_at_ms: u64,
-    /// Of the finished backup.
+    /// The ID of the finished backup.
     id: String,
 }
 
 impl Part {
-    /// Of an image: the directory in which its snapshot is `data`.
+    /// For a volume in an image file: the directory in which its snapshot is `data`.
     fn snapshot_parent(&self) -> PathBuf {
         self.stored.image.root().join("backup")
     }

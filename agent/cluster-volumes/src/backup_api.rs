@@ -30,7 +30,7 @@ pub(crate) struct Coordinator {
 }
 
 impl Coordinator {
-    /// Says that this node has taken a step, and waits until all have.
+    /// Reports that this node has taken a step, and waits until all have.
     pub(super) async fn next_step(&mut self) -> Result<v1::BackUpTogetherRequest, Fault> {
         let called_off = || Fault::refused("the backup was called off");
         self.responses.send(Ok(v1::BackUpTogetherResponse::default())).await.map_err(|_| called_off())?;

@@ -133,7 +133,7 @@ impl From<Status> for Fault {
     }
 }
 
-/// What is known of one volume while this agent runs.
+/// The state of one volume that lasts only while this agent runs.
 #[derive(Debug, Default)]
 struct Memory {
     /// Read by whoever uses the data; written to change whose it is.

@@ -247,7 +247,7 @@ impl ClusterVolumes {
         Ok(TransferClient::new(channel))
     }
 
-    /// Says what this node has of a volume.
+    /// Describes this node's data of a volume, for the node that sends the rest.
     pub(super) async fn wanted(&self, claim: VolumeClaim) -> Result<WantedVolume, Fault> {
         let mut wanted = WantedVolume::default();
         if let Some(stored) = self.store().stored(&claim.name).filter(|stored| stored.is_image) {

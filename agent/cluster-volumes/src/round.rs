@@ -39,7 +39,7 @@ const IMAGE_RETRY: Duration = Duration::from_secs(300);
 /// The file that says which attempt of a move is complete on this disk. Another pass could only damage it.
 const SYNCED: &str = "synced";
 
-/// What is kept from round to round.
+/// The state of a copy that is kept from round to round.
 #[derive(Default)]
 pub(crate) struct Puller {
     /// For which volume and epoch.

@@ -245,7 +245,7 @@ impl ClusterVolumes {
         Ok(())
     }
 
-    /// Says which snapshots the caller is to have, and deletes those that nobody needs.
+    /// Lists the snapshots that the caller is to have, and deletes those that nobody needs.
     async fn list_snapshots(
         &self,
         caller: &str,

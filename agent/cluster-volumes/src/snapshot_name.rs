@@ -14,7 +14,7 @@ pub(crate) fn time(name: &str) -> u64 {
     name.split('-').nth(1).and_then(|time| time.parse().ok()).unwrap_or_default()
 }
 
-/// What its user calls it; `None` for one that serves a copy or a move.
+/// The name that a user gave a snapshot; `None` for one that serves a copy or a move.
 pub(crate) fn label(name: &str) -> Option<&str> {
     name.splitn(3, '-').nth(2)
 }

@@ -8,7 +8,7 @@ use agent_engine::Engine;
 use agent_engine::image::Reference;
 use agent_node::error::describe;
 
-/// What the image is called, in full.
+/// The image's full name.
 pub const NAME: &str = "docker.io/roadstead/hello:latest";
 /// Where the program is in the image.
 const PROGRAM: &str = "hello";

@@ -32,7 +32,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// What it starts ends with `stop`.
+    /// The tasks that it starts end with `stop`.
     pub fn new(images: Images, channels: Arc<Channels>, stop: CancellationToken) -> Arc<Self> {
         let server = agent_registry::Registry::new(images.clone(), channels);
         Arc::new(Self { images, server, address: OnceCell::new(), applying: Mutex::default(), stop })
@@ -43,7 +43,7 @@ impl Registry {
         self.server.add_to(routes)
     }
 
-    /// What the controller says. Nothing in a whole set means no registry and no rules.
+    /// Applies the controller's settings. `None` in a complete assignment means no registry and no rules.
     pub async fn tell(&self, settings: Option<ImageSettings>, is_whole: bool) {
         let Some(settings) = settings.or(is_whole.then(ImageSettings::default)) else { return };
         let _applying = self.applying.lock().await;

@@ -1,6 +1,6 @@
 //! Who this node is in its cluster: a key made here, and a certificate that the
 //! controller issued for it. [`join`] gets the first one with a token, [`store`]
-//! keeps it, [`renew`] replaces it when half of its life is over, and [`again`]
+//! keeps it, [`renew`] replaces it when half of its life is over, and [`rejoin`]
 //! when the cluster takes it no more. Everybody who needs it holds a `watch`
 //! receiver and takes what is current when connecting.
 #![forbid(unsafe_code)]

@@ -83,7 +83,7 @@ impl Rejoin {
     }
 }
 
-/// Whoever removed a node does not want it back by the token that it came with.
+/// A removed node must not rejoin with the token that it first joined with.
 fn may_use(token: &JoinToken, old: &Identity, loss: Loss) -> bool {
     loss == Loss::Expired || token.fingerprint() != old.joined_with
 }

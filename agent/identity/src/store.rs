@@ -24,7 +24,7 @@ pub enum StoreError {
     /// The file system's word.
     #[error("{action} {path}: {source}", path = path.display())]
     File {
-        /// What was being done.
+        /// The operation that failed.
         action: &'static str,
         /// With which file.
         path: PathBuf,
@@ -36,7 +36,7 @@ pub enum StoreError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason.
         reason: String,
     },
 }
@@ -77,7 +77,7 @@ impl Store {
         self.pem().exists()
     }
 
-    /// What was kept; `None` before the node has joined.
+    /// The stored identity; `None` before the node has joined.
     pub fn load(&self) -> Result<Option<Identity>, StoreError> {
         let Some(pem) = read(&self.pem())? else { return Ok(None) };
         let path = self.cluster();

@@ -57,7 +57,7 @@ pub enum DialError {
     Untrusted {
         /// `host:port`
         address: String,
-        /// What is wrong with its certificate.
+        /// Why its certificate was rejected.
         reason: String,
     },
     /// Its certificate is good at another time than this host's clock shows.

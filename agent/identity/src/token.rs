@@ -16,7 +16,7 @@ pub struct JoinToken {
 }
 
 impl JoinToken {
-    /// What the controller compares; not to be logged.
+    /// The secret that the controller checks. Never log it.
     pub fn secret(&self) -> &str {
         &self.secret
     }

@@ -4,7 +4,6 @@
 //! request; its last digest is served only while that registry is down or at its pull limit.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read as _;
 use std::sync::Arc;
 
 use agent_base::now_ms;

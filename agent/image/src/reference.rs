@@ -6,7 +6,6 @@
 //! the full one ([`Reference::full`]).
 
 use std::fmt;
-use std::io::Read as _;
 use std::str::FromStr;
 
 use container_spec::image::{self, DEFAULT_TAG, Parts, TAG_RULE};

@@ -5,7 +5,6 @@
 //! removes it: as in Docker, a pull or a build takes nothing away by itself.
 
 use std::collections::BTreeSet;
-use std::io::Read as _;
 use std::sync::Arc;
 
 use agent_base::counted::Counted;

@@ -87,7 +87,7 @@ impl Shared {
         Ok(v1::JoinClusterResponse { node_id, is_manager: self.controller.has_data(), findings })
     }
 
-    /// What does not work between this node and the others; `None` if the controllers cannot tell.
+    /// Findings about the paths between this node and the others; `None` if the controllers cannot tell.
     async fn check_join(&self) -> Option<Vec<v1::Finding>> {
         let mut entry = NodeEntryClient::new(self.parts.store.connect().await.ok()?);
         Some(

@@ -183,7 +183,7 @@ fn destination(route: &RouteMessage) -> Option<IpNet> {
     IpNet::new(address, prefix).ok()
 }
 
-/// What a bridge needs that is new.
+/// Configures a bridge that was just created.
 pub(crate) fn set_up(name: &str, has_ipv6: bool) -> Result<(), NetworkError> {
     // Lets answers to connections from 127.0.0.1 come back over the bridge.
     sysctl::ensure(&format!("net/ipv4/conf/{name}/route_localnet"), "1")?;

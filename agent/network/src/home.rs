@@ -70,7 +70,7 @@ pub(crate) async fn choose_subnet(links: &Links, config: &NetworkConfig) -> Resu
     Ok(free.unwrap_or(config.subnet))
 }
 
-/// What a bridge needs that is new.
+/// Configures a bridge that was just created.
 pub(crate) async fn set_up_bridge(
     links: &Links,
     config: &NetworkConfig,

@@ -115,7 +115,7 @@ impl Leases {
         self.ahead = WRITE_AHEAD;
         let promised = (self.next + WRITE_AHEAD) % capacity;
         if let Err(error) = std::fs::write(&self.cursor_file, promised.to_string()) {
-            // Only costs the rest of freed addresses after a restart.
+            // Not fatal: after a restart, freed addresses are only reused sooner.
             tracing::warn!(file = %self.cursor_file.display(), %error, "cannot write the address cursor");
         }
     }

@@ -89,7 +89,7 @@ pub fn add_isolation(config: &mut ContainerConfig, given: v1::Isolation) -> Resu
     Ok(())
 }
 
-/// What is to be kept of a container's output; the options are judged when it is made.
+/// Parses a container's log settings; the driver's options are checked when it is created.
 pub fn logging(asked: &v1::Logging) -> Result<Logging, Invalid> {
     Logging::new(&asked.driver, asked.options.clone().into_iter().collect()).or_else(|error| match error {
         EngineError::Invalid { field, rule } => invalid(field, rule),
@@ -135,7 +135,7 @@ pub fn container(container: &Container) -> v1::Container {
     }
 }
 
-/// What is thought of a container's health; empty when nobody checks it.
+/// A container's health status; empty without a health check.
 pub fn health(container: &Container) -> &'static str {
     match container.health.as_ref().map(|health| health.status) {
         Some(HealthStatus::Starting) => "starting",

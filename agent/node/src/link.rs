@@ -2,7 +2,7 @@
 
 use proto::v1::Managers;
 
-/// What the rest of the agent may know about the session.
+/// The state of the session with the controller.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Link {
     /// Empty while this node is in no cluster.

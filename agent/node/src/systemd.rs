@@ -4,12 +4,12 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// Says that it is ready.
+/// Sends `READY=1`, if systemd listens.
 pub fn ready() {
     tell("READY=1\nSTATUS=");
 }
 
-/// Says why it ends, for `systemctl status`.
+/// Reports why the agent ends, for `systemctl status`.
 pub fn failed(why: &str) {
     tell(&format!("STATUS={}", why.replace('\n', " ")));
 }

@@ -13,7 +13,7 @@ pub(crate) fn create(runtime: &Runtime, arguments: &Making) -> Result<ExitCode, 
     Ok(ExitCode::SUCCESS)
 }
 
-/// What the arguments say.
+/// The request that the command line describes.
 pub(crate) fn asked<'a>(arguments: &'a Making, console: Console<'a>) -> Result<Create<'a>, OciError> {
     if arguments.no_pivot {
         let text = "--no-pivot is not supported: without pivot_root the host's files stay within reach";

@@ -18,20 +18,20 @@ impl<'a> Log<'a> {
         Self { file, json, debug }
     }
 
-    /// What ends the command.
+    /// Logs an error that ends the command.
     pub(super) fn error(&self, text: &str) {
         // Standard error may be closed; the exit code says it too.
         let _ = writeln!(std::io::stderr(), "agent-oci: {text}");
         self.append("error", text);
     }
 
-    /// What does not end it.
+    /// Logs a warning.
     pub(super) fn warning(&self, text: &str) {
         let _ = writeln!(std::io::stderr(), "agent-oci: warning: {text}");
         self.append("warning", text);
     }
 
-    /// What was done.
+    /// Logs a step, with `--debug`.
     pub(super) fn debug(&self, text: &str) {
         if self.debug {
             self.append("debug", text);

@@ -112,7 +112,7 @@ fn soon(planned: Option<Instant>) -> Instant {
     planned.map_or(latest, |planned| planned.min(latest))
 }
 
-/// What the controller answers, or in words why there is nothing.
+/// The controller's answer, or the reason for its failure or timeout.
 async fn within<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, String> {
     match timeout(TIMEOUT, call).await {
         Ok(answer) => answer.map(Response::into_inner).map_err(|status| status.message().to_owned()),

@@ -130,7 +130,7 @@ impl Fabric {
         fabric
     }
 
-    /// What the controller says to the node `own`: all there is, or what changes.
+    /// Applies the controller's message for the node `own`: all networks, or their changes.
     pub async fn tell(&self, own: &str, message: Option<proto::v1::Fabric>, is_whole: bool) {
         let mut state = self.inner.state.lock().await;
         let Some(mut message) =

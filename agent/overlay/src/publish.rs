@@ -27,7 +27,7 @@ pub enum PortError {
     /// A container outside of services has it.
     #[error("port {ports} is already published by container {holder}")]
     Held {
-        /// What was wanted of the host.
+        /// The host ports that were requested.
         ports: HostPorts,
         /// Name of the container.
         holder: String,

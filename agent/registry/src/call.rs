@@ -10,7 +10,6 @@ use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures::StreamExt as _;
 use http::request::{Builder, Parts};
 use http::{HeaderName, Method, Request, StatusCode, header};
 use proto::v1::{LookupRequest, LookupResponse, PeerNode};

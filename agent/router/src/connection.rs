@@ -1,4 +1,4 @@
-//! One client connection: its PROXY header, TLS handshake, HTTP, time limits and end.
+//! The state of a client's connection, and the worker and the pool of connections to tasks that it uses.
 
 pub(crate) mod activity;
 mod interim;

@@ -2,7 +2,7 @@
 //!
 //! It is a process of its own ([`run`]), which the agent configures through a [`Client`]. One thread answers
 //! the control socket and accepts connections (`process`, `listener`). Each connection then stays on one of the
-//! `workers`, where `connection` serves it and `proxy` handles its requests, by the current `table` and over that
+//! `workers`, where `serve` serves it and `proxy` handles its requests, by the current `table` and over that
 //! worker's `pool` of connections to tasks.
 #![forbid(unsafe_code)]
 

@@ -55,7 +55,7 @@ struct Shared {
     /// `None` until it has been read from disk, or a controller has spoken.
     plan: watch::Sender<Option<FloatingPlan>>,
     election: Mutex<Election>,
-    /// What the others are told; `None` while this node takes no part.
+    /// The report for the other routers; `None` while this node takes no part.
     report: watch::Sender<Option<FailoverReport>>,
     /// Another router's report has changed.
     news: Notify,
@@ -82,7 +82,7 @@ impl Shared {
 }
 
 impl Floating {
-    /// What the controller says. Nothing in a whole set means no addresses.
+    /// Applies the controller's plan. `None` in a complete assignment means no addresses.
     pub fn tell(&self, plan: Option<FloatingPlan>, is_whole: bool) {
         if plan.is_some() || is_whole {
             let plan = Some(plan.unwrap_or_default());

@@ -101,7 +101,7 @@ impl Router {
         let _ = self.0.subscribe().wait_for(has_sleeper).await;
     }
 
-    /// What the controller says. Nothing in a whole set means no routes.
+    /// Applies the controller's routes. `None` in a complete assignment means no routes.
     pub fn tell(&self, routing: Option<proto::v1::Routing>, is_whole: bool) {
         if routing.is_some() || is_whole {
             self.0.send_replace(Some(routing.unwrap_or_default()));

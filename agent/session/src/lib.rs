@@ -47,7 +47,7 @@ pub struct Node {
     pub metrics_address: Option<SocketAddr>,
     /// Labels for placement.
     pub labels: BTreeMap<String, String>,
-    /// What it has beyond processor and memory.
+    /// Its resources other than CPU and memory, such as GPUs.
     pub generic_resources: Vec<GenericResource>,
     /// How many tasks it may be given.
     pub max_tasks: u32,

@@ -42,7 +42,7 @@ pub(crate) fn register(node: &Node, addresses: &Addresses, abilities: Abilities)
     }
 }
 
-/// What proves after a leave that this is the same host; empty if it cannot be kept.
+/// The secret that identifies this host when it joins again; empty if it cannot be stored.
 fn secret(data_dir: &Path) -> String {
     let path = data_dir.join("host-secret");
     let create =

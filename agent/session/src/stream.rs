@@ -36,7 +36,7 @@ const QUEUE: usize = 64;
 /// The controller's time for its Welcome, and for taking a message.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest set of assignments, in bytes.
-const MESSAGE_MAX: usize = 64 * 1024 * 1024;
+const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 /// A larger message would make the controller end the session.
 const MAX_SAMPLE_BYTES: usize = 16 * 1024 * 1024;
 /// Between two looks at the disk.
@@ -95,7 +95,7 @@ pub(crate) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     }
     let abilities = Abilities::known();
     let channel = tls::channel(stream).await?;
-    let mut client = DispatchClient::new(channel.clone()).max_decoding_message_size(MESSAGE_MAX);
+    let mut client = DispatchClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
     let (up, waiting) = mpsc::channel(QUEUE);
     let mut register = register::register(&session.node, &addresses, abilities);
     let disk = register.disk_percent;

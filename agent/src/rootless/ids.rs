@@ -36,7 +36,7 @@ impl Ids {
         Self { uids: of("/etc/subuid"), gids: of("/etc/subgid"), user }
     }
 
-    /// What an administrator still has to do.
+    /// The setup steps that an administrator still has to take.
     pub(super) fn lacks(&self) -> Vec<String> {
         let mut lacks = Vec::new();
         if !is_installed("newuidmap") {

@@ -54,7 +54,7 @@ fn is_recent(version: &str) -> bool {
     date.is_some_and(|date| date >= OLDEST_PASTA)
 }
 
-/// What an administrator still has to do.
+/// The setup steps that an administrator still has to take.
 pub(super) fn lacks() -> Vec<String> {
     let mut lacks = Vec::new();
     if !has_recent_pasta() && !is_installed("slirp4netns") {

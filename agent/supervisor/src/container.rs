@@ -170,7 +170,7 @@ fn start_failure(error: &EngineError) -> Failure {
     Failure { reason: describe(error), exit_code: Some(exit_code) }
 }
 
-/// What the last check says, when it is bad.
+/// The container's health, with the output of the last check if that failed.
 fn health(known: &agent_engine::container::health::Health) -> Health {
     let output = known.log.back().map(|last| match last.output.trim() {
         "" => format!("its check exited with code {}", last.exit_code),

@@ -1,4 +1,4 @@
-//! The tasks of this node. [`machine`] decides, as a pure function, the one next
+//! The tasks of this node. `agent_task` decides, as a pure function, the one next
 //! move of one task; [`supervisor`] makes the moves, one at a time per task, on
 //! a [`world::World`]; [`container`] is the world made of the engine.
 //!

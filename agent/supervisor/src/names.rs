@@ -5,12 +5,12 @@ use container_spec::placeholder;
 use proto::v1::{ContainerSpec, Mount, TaskAssignment};
 use serde_json::{Map, Value};
 
-/// What the names stand for.
+/// The values of a task's placeholders, by name.
 #[derive(Debug)]
 pub(crate) struct Names(Vec<(&'static str, String)>);
 
 impl Names {
-    /// Those of a task on this node.
+    /// The values for a task on this node.
     pub(super) fn of(task: &TaskAssignment, node_id: &str, node_name: &str) -> Self {
         let name = format!("{}.{}.{}", task.service_name, task.slot, task.task_id);
         Self(vec![

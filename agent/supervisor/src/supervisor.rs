@@ -30,7 +30,7 @@ const QUEUE: usize = 256;
 /// Between two looks at a task that waits for something of which no event tells: a plain container, or a check's output.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the supervisor is told.
+/// A message to the supervisor.
 #[derive(Debug)]
 enum Message {
     Assigned(Change),
@@ -45,7 +45,7 @@ pub struct Handle {
 }
 
 impl Handle {
-    /// What the controller wants now.
+    /// Passes on the controller's new assignments.
     pub async fn assign(&self, change: Change) {
         // The supervisor ends only when the agent does; then nobody needs an answer.
         let _ = self.messages.send(Message::Assigned(change)).await;
@@ -85,7 +85,7 @@ pub fn start<W: World>(world: Arc<W>, reports: Reports, stop: CancellationToken)
 struct Entry {
     /// None until the controller has said what it wants of an adopted task.
     wanted: Option<(Arc<TaskAssignment>, Desired)>,
-    /// What was recorded here last; none of an adopted task.
+    /// The last status recorded here; `None` for an adopted task.
     status: Option<Status>,
     fault: Option<Failure>,
     retry_at_ms: Option<u64>,
@@ -94,7 +94,7 @@ struct Entry {
     busy: Option<(Action, CancellationToken)>,
     /// The queue of the message that last changed what is wanted of it.
     admission: Option<Admission>,
-    /// Of a stack's task: its slot was given the anonymous volumes of older containers.
+    /// For a stack's task: its slot was given the anonymous volumes of older containers.
     has_adopted_volumes: bool,
     /// Its ports that routes lead to.
     ports: Watch,
@@ -152,7 +152,7 @@ struct Supervisor<W> {
     reports: Reports,
     entries: BTreeMap<String, Entry>,
     work: JoinSet<Result<(), Failure>>,
-    /// What each piece of work under way is.
+    /// The task and the action of each piece of work under way.
     begun: BTreeMap<tokio::task::Id, (String, Action)>,
     /// Each with the ID of its task.
     probes: JoinSet<(String, Probe)>,

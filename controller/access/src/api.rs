@@ -164,7 +164,7 @@ fn node_id(state: &State, text: &str) -> Result<String, ApiError> {
     node.map(|node| node.id.to_string()).ok_or_else(|| ApiError::unknown(state, "node", text))
 }
 
-/// What [`node_id`] reads as the same node. `None` for one that was removed.
+/// A name that [`node_id`] resolves to the same node. `None` for a removed node.
 fn node_name(state: &State, id: &str) -> Option<String> {
     if id == User::ALL_NODES {
         return Some(id.to_owned());

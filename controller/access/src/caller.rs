@@ -59,7 +59,7 @@ fn recognise(request: &mut http::Request<Body>) {
     request.extensions_mut().insert(Forwarded);
 }
 
-/// Puts that in front of everything that asks who calls.
+/// Restores the original caller of forwarded calls. It comes before every layer that asks who calls.
 #[derive(Clone, Copy, Debug)]
 pub struct CallerLayer;
 

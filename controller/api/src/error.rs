@@ -5,7 +5,6 @@
 use controller_base::suggest;
 use controller_consensus::store::ProposeError;
 use controller_core::{Refusal, SpecError, State, UserRole};
-use futures::StreamExt as _;
 use proto::v1::ErrorReason;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
@@ -24,9 +23,9 @@ pub enum ApiError {
     NotFound {
         /// "service", "node".
         kind: &'static str,
-        /// What was asked for.
+        /// The name or ID that was given.
         name: String,
-        /// What may have been meant: the end of the sentence.
+        /// A suggestion of a similar name, which ends the message.
         near: String,
     },
     /// The request is malformed in another way.

@@ -173,7 +173,7 @@ pub(crate) fn of_routes(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String>
     needed
 }
 
-/// What of a specification a user may not ask for; nothing is refused to an administrator.
+/// The host access in a specification that this user is not allowed. Administrators are allowed all.
 pub fn refused(spec: &v1::ServiceSpec, user: &User) -> Vec<String> {
     if user.role >= UserRole::Admin {
         return Vec::new();

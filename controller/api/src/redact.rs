@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::error::ApiError;
 
-/// What stands in the place of a value.
+/// Shown in place of a hidden value.
 const HIDDEN: &str = "<hidden>";
 /// The only log option that is a credential.
 const TOKEN: &str = "splunk-token";

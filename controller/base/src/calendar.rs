@@ -15,7 +15,7 @@ pub fn check(schedule: &Schedule) -> Result<(), ParseError> {
     }
 }
 
-/// Says of each job that a plan gives another time which one that is: the first after `now`.
+/// Fills in the next run after `now` for each job that the plan reschedules.
 pub fn date(state: &State, command: &mut Command, now: Timestamp) {
     let Command::Plan(plan) = command else { return };
     for change in &mut plan.changes {

@@ -1,4 +1,4 @@
-//! The user who makes a call. `server/access.rs` puts it into the request once the certificate and the role are checked;
+//! The user who makes a call. `controller_access` puts it into the request once the certificate and the role are checked;
 //! handlers take it out and pass it to whatever decides or proposes in that user's name.
 
 use std::sync::Arc;

@@ -10,7 +10,7 @@ pub const GRACE: Duration = Duration::from_secs(2);
 /// How much of that a forwarded call waits for its answer; the rest is for telling its caller.
 const FORWARDED_GRACE: Duration = Duration::from_millis(1_500);
 
-/// Says to long calls that the controller stops.
+/// Tells long calls that the controller stops.
 #[derive(Clone, Debug)]
 pub struct Closing(pub watch::Receiver<bool>);
 

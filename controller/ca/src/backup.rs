@@ -17,12 +17,12 @@ use crate::Authority;
 
 const MAGIC: &[u8] = b"roadstead backup 1\n";
 const SALT: usize = 16;
-/// What OWASP asks for since 2023; half a second.
+/// PBKDF2 iterations, as OWASP recommends since 2023; they take half a second.
 const ROUNDS: u32 = 600_000;
 /// The shortest passphrase.
 pub const MIN_PASSPHRASE_CHARS: usize = 8;
 
-/// What a cluster can go on from.
+/// The content of a cluster's backup.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Saved {
     /// Its keys.
@@ -50,7 +50,7 @@ pub enum BackupError {
     /// The system has no random numbers.
     #[error("cannot read random data from the operating system")]
     Random,
-    /// What was decrypted is not a cluster.
+    /// The decrypted data is not a cluster's backup.
     #[error("its contents cannot be read: {0}")]
     Json(#[from] serde_json::Error),
 }

@@ -34,7 +34,7 @@ const FOUNDING: Duration = Duration::from_secs(60 * 60);
 const KEYS: &str = "keys.json";
 const TOKEN: &str = "token";
 
-/// What can be done with keys that are not a controller's own.
+/// The subcommands for keys that are made ahead of a cluster.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
     /// Generate the keys of a new cluster and store them in Kubernetes Secrets, unless these already exist
@@ -60,7 +60,7 @@ pub struct Make {
     pub print: bool,
 }
 
-/// Of which cluster.
+/// The options for renewing the keys of a cluster.
 #[derive(Debug, Clone, Args)]
 pub struct Renew {
     /// Data directory of one of the cluster's controllers, which may be running
@@ -138,7 +138,7 @@ impl Keys {
         Ok(Self { founder: founder.to_owned(), founding_ends: now.plus(FOUNDING), ..Self::of(&ca)? })
     }
 
-    /// Of a cluster that exists, so nobody may found it.
+    /// The keys of an existing cluster; they allow nobody to found one.
     fn of(ca: &Ca) -> Result<Self, CaError> {
         Ok(Self {
             authority: ca.export(),

@@ -83,7 +83,7 @@ pub enum CaError {
     Damaged {
         /// Which.
         path: PathBuf,
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
     /// The keys of one cluster were to be put over those of another.
@@ -138,7 +138,7 @@ struct Inner {
     root: RwLock<Arc<Root>>,
     /// Where the keys are kept.
     dir: PathBuf,
-    /// What they are locked with there.
+    /// The unlock key that encrypts the keys on disk, with autolock.
     lock: RwLock<Option<Arc<UnlockKey>>>,
     /// Seconds for which a node may be away.
     absence: AtomicU64,
@@ -233,7 +233,7 @@ impl Ca {
         JoinToken::make(&self.root_der(), rustls::crypto::ring::default_provider().secure_random)
     }
 
-    /// What certificates are signed with now.
+    /// The root that signs new certificates.
     fn root(&self) -> Arc<Root> {
         Arc::clone(&self.0.root.read())
     }

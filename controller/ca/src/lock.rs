@@ -37,7 +37,7 @@ impl Ca {
         Ok(Command::LockKeys { unlock_key: sealed.map(|sealed| Sealed(sealed.into())) })
     }
 
-    /// What the State says that the keys are locked with.
+    /// The unlock key in the cluster's state.
     #[must_use]
     pub fn unlock_key(&self, cluster: &Cluster) -> Option<UnlockKey> {
         let Sealed(sealed) = cluster.unlock_key.as_ref()?;
@@ -64,7 +64,7 @@ impl Ca {
         Ok(())
     }
 
-    /// What the keys on this disk are locked with.
+    /// The unlock key that encrypts the keys on this disk.
     pub(super) fn lock(&self) -> Option<Arc<UnlockKey>> {
         self.0.lock.read().clone()
     }

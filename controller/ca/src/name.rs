@@ -7,7 +7,7 @@ use std::fmt;
 /// Longest cluster or member id that is accepted, in bytes.
 const MAX_PART: usize = 64;
 
-/// What the holder of a certificate is.
+/// The kind of a certificate's holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// A controller of the cluster.
@@ -46,7 +46,7 @@ impl fmt::Display for Role {
 pub struct PeerName {
     /// Id of the cluster that issued the certificate.
     pub cluster: String,
-    /// What the member is.
+    /// Node, controller or user.
     pub role: Role,
     /// Node id, controller id or user name.
     pub id: String,

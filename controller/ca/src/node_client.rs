@@ -54,7 +54,7 @@ pub enum DialError {
     Address {
         /// Its name.
         node: String,
-        /// What it registered.
+        /// The address that it has registered.
         address: String,
     },
 }
@@ -78,7 +78,7 @@ impl NotConnected {
 /// Where a node or a controller is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Destination {
-    /// What it is, as its certificate says it.
+    /// The role that its certificate must name.
     pub role: Role,
     /// Node id, as its certificate says it.
     pub id: String,

@@ -17,7 +17,7 @@ use crate::files;
 
 const LIFE: Duration = Duration::from_secs(20 * 365 * 24 * 60 * 60);
 
-/// What certificates are signed with.
+/// A root certificate with its signing key.
 pub(crate) struct Root {
     pub(super) der: CertificateDer<'static>,
     pub(super) issuer: Issuer<'static, KeyPair>,
@@ -54,7 +54,7 @@ fn params(cluster_id: &str, key: &KeyPair, now: SystemTime) -> Result<Certificat
 }
 
 impl Root {
-    /// What stands behind a leaf: all that lead to a root, and the roots that count.
+    /// The chain above a leaf: the links between roots, and the trusted roots.
     pub(super) fn above(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
         self.links.iter().chain(std::iter::once(&self.der)).chain(&self.former)
     }

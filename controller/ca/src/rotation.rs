@@ -23,7 +23,7 @@ pub fn fingerprint(root_der: &[u8]) -> String {
     hex::encode(Sha256::digest(root_der))
 }
 
-/// What stands above the certificates of nodes now, as [`fingerprint`]s in order.
+/// The chain that nodes' certificates should have now, as [`fingerprint`]s in order.
 #[must_use]
 pub fn wanted_roots(cluster: &Cluster) -> Vec<String> {
     let former = cluster.former.iter().filter(|root| root.retired_at.is_none());

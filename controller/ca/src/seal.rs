@@ -45,7 +45,7 @@ impl SealingKey {
         hex::encode(self.bytes)
     }
 
-    /// What [`Self::to_text`] gave.
+    /// Parses the result of [`Self::to_text`].
     pub(super) fn from_text(text: &str) -> Option<Self> {
         Self::new(hex::decode(text.trim()).ok()?.try_into().ok()?)
     }
@@ -62,7 +62,7 @@ impl SealingKey {
         Ok(hex::encode([&[VERSION], nonce.as_slice(), &text].concat()))
     }
 
-    /// What [`Self::seal`] was given for the same purpose.
+    /// Decrypts the result of [`Self::seal`], if it was for the same purpose.
     pub(super) fn unseal(&self, purpose: &str, sealed: &str) -> Option<Vec<u8>> {
         let bytes = hex::decode(sealed).ok()?;
         let rest = bytes.strip_prefix(&[VERSION])?;

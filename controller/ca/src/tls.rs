@@ -3,7 +3,7 @@
 //!
 //! A client certificate is optional in the handshake, because an agent that
 //! joins has none yet; what a caller without one may do is decided per RPC
-//! (`server/access.rs`). Session tickets are off: a resumed session would not
+//! (`controller_access`). Session tickets are off: a resumed session would not
 //! be asked for its certificate again, which may have expired meanwhile.
 
 mod accept;
@@ -41,14 +41,14 @@ pub enum TlsError {
     /// A certificate names no member of this cluster.
     #[error("the certificate of {address} has no valid identity: {why}")]
     Nameless {
-        /// Of the peer.
+        /// The peer's address.
         address: String,
-        /// What is wrong with it.
+        /// The reason.
         why: String,
     },
 }
 
-/// What the server side of every connection uses.
+/// The TLS settings for incoming connections.
 pub fn server_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ServerConfig>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let trust = Arc::new(Trust::new(ca, Arc::clone(&provider)));
@@ -62,7 +62,7 @@ pub fn server_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ServerConf
     Ok(Arc::new(config))
 }
 
-/// What a controller uses to dial others; it shows its own certificate.
+/// The TLS settings for outgoing connections, with the controller's client certificate.
 pub fn client_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let trust = Arc::new(Trust::new(ca, Arc::clone(&provider)));

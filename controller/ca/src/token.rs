@@ -84,13 +84,13 @@ impl JoinToken {
         self.root_sha256
     }
 
-    /// What the agent sends once it has verified the root.
+    /// The secret, which an agent sends once it has verified the root.
     #[must_use]
     pub fn secret(&self) -> &str {
         &self.secret
     }
 
-    /// What State keeps.
+    /// The hash of the secret; the cluster's state holds only this.
     #[must_use]
     pub fn secret_hash(&self) -> String {
         hash_secret(&self.secret)

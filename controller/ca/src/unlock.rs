@@ -20,7 +20,7 @@ const SOCKET: &str = "unlock.sock";
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest text that is read as a key, in bytes.
 const MAX_KEY_BYTES: u64 = 1024;
-/// What the controller answers to the right key.
+/// The controller's answer to the right key.
 const UNLOCKED: &str = "unlocked";
 
 /// Why locked keys do not open.
@@ -40,7 +40,7 @@ pub enum UnlockError {
     /// Nobody is there to be unlocked.
     #[error("no controller is waiting for its unlock key in {}", .0.display())]
     NotWaiting(PathBuf),
-    /// What the waiting controller says.
+    /// The locked controller has refused the key.
     #[error("{0}")]
     Refused(String),
 }

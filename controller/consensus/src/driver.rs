@@ -51,7 +51,7 @@ use super::settings::{OpenError, RaftSettings, founding};
 use super::step::{Persist, RaftInput, RaftOutput, Standing};
 use super::storage::LogView;
 
-/// What waits for its [`RaftInput::Persisted`].
+/// Output that is held back until its [`RaftInput::Persisted`].
 #[derive(Debug)]
 struct Unpersisted {
     number: u64,
@@ -278,7 +278,7 @@ impl Consensus {
         Ok(())
     }
 
-    /// What `ready` asked for is done.
+    /// Tells raft that the work of `ready` is done.
     fn advance(&mut self, mut ready: Ready, out: &mut Vec<RaftOutput>) {
         send(&ready.take_persisted_messages(), out);
         let mut light = self.raw.advance_append(ready);

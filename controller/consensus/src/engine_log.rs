@@ -53,7 +53,7 @@ pub struct EngineLog {
     inner: Mutex<Inner>,
 }
 
-/// What is in the log.
+/// The open log.
 struct Inner {
     contents: Contents,
     /// None after a failed write.

@@ -22,7 +22,7 @@ enum Object {
     Service(ServiceId),
 }
 
-/// What events say of an object.
+/// The attributes of an object that its events report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Summary {
     kind: String,

@@ -83,7 +83,7 @@ impl fmt::Debug for Snapshot {
     }
 }
 
-/// What one append makes durable.
+/// The changes that one append makes durable.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Batch {
     /// Consecutive entries; the first may replace existing ones.
@@ -101,7 +101,7 @@ impl Batch {
     }
 }
 
-/// What a store holds, without the entries themselves.
+/// A summary of a log, without the entries themselves.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Contents {
     /// The last hard state that was appended.
@@ -182,7 +182,7 @@ impl LogError {
 ///
 /// Methods take `&self` because the snapshot is written beside the appends; the driver's thread alone calls the rest.
 pub trait LogStore: Send + Sync + fmt::Debug {
-    /// What the store holds.
+    /// Reads the summary of the log.
     fn load(&self) -> Result<Contents, LogError>;
 
     /// The entries `low..high`, of them as many as fit in `max_bytes` but at least one.

@@ -12,7 +12,7 @@ use super::log_store::{Batch, Snapshot};
 pub struct Proposal {
     /// The caller's name for it; comes back in [`RaftOutput::Apply`] or [`RaftOutput::Dropped`].
     pub id: u64,
-    /// What the entry will hold. Never empty: empty entries are raft's own.
+    /// The entry's content. Never empty: empty entries are raft's own.
     pub bytes: Vec<u8>,
 }
 
@@ -41,7 +41,7 @@ pub struct Member {
     pub active: bool,
 }
 
-/// What may happen to a voter.
+/// An input of the Raft driver.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RaftInput {
     /// The first input, once: applies what is known to be committed; a single voter campaigns at once.
@@ -56,7 +56,7 @@ pub enum RaftInput {
     ChangeMembers {
         /// The caller's name for it.
         id: u64,
-        /// What to change.
+        /// The change of the group's members.
         change: MemberChange,
     },
     /// Somebody wants to read what is committed by now; answered by [`RaftOutput::Read`]. Many readers may share one.
@@ -90,7 +90,7 @@ pub enum RaftInput {
     Compacted,
 }
 
-/// What is to be made durable before [`RaftInput::Persisted`] is given.
+/// Data to sync to disk before [`RaftInput::Persisted`] is given.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Persist {
     /// To be given back.
@@ -112,7 +112,7 @@ pub struct Standing {
     pub leading: bool,
 }
 
-/// What the caller is to do, in order.
+/// An action that the driver's caller performs, in order.
 #[derive(Debug, Clone, PartialEq)]
 pub enum RaftOutput {
     /// Send this message to a peer. It may be lost, delayed or repeated.
@@ -136,7 +136,7 @@ pub enum RaftOutput {
         term: u64,
         /// The proposal it was, if it was proposed here.
         id: Option<u64>,
-        /// What was proposed.
+        /// The entry's content.
         bytes: Vec<u8>,
     },
     /// A proposal will not be answered by an `Apply`.

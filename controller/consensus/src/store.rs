@@ -91,7 +91,7 @@ pub enum ProposeError {
     Stopped,
 }
 
-/// What the `raft` thread is asked to do.
+/// A request to the `raft` thread.
 #[derive(Debug)]
 pub(crate) enum Request {
     /// Commit these bytes and answer with the events of applying them.
@@ -106,16 +106,16 @@ pub(crate) enum Request {
     Stop,
 }
 
-/// What comes from other controllers.
+/// Input from the links to other controllers.
 #[derive(Debug)]
 pub(crate) enum Mail {
     /// Messages of Raft.
     Messages(Vec<Vec<u8>>),
-    /// What became of a snapshot that was sent.
+    /// Whether a snapshot reached a peer.
     SnapshotSent { to: u64, arrived: bool },
 }
 
-/// What the `raft` thread listens to.
+/// The queues that the `raft` thread reads.
 #[derive(Debug)]
 pub struct Inbox {
     pub(crate) requests: mpsc::Receiver<Request>,
@@ -334,7 +334,7 @@ impl Publisher {
         self.shared.backlog.lock().push(&mut self.records, self.next.version());
     }
 
-    /// Says who belongs to the group.
+    /// Publishes the members of the Raft group.
     pub(crate) fn group(&self, group: Group) {
         self.shared.group.send_if_modified(|old| {
             let is_new = *old != group;

@@ -26,7 +26,7 @@ const ANNOUNCE: Duration = Duration::from_millis(5);
 /// Requests, and deliveries of peers, taken at once; one batch, one sync.
 const BATCH: usize = 1024;
 
-/// What the thread owns.
+/// The state of the `raft` thread.
 pub(crate) struct Turn {
     pub(super) id: u64,
     pub(super) driver: Consensus,

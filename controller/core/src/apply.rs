@@ -1,6 +1,7 @@
 //! The one way the State changes: `apply(&mut State, &Command) -> Vec<Event>`, total and without choices.
 //!
-//! One file per object. Each handler first looks for a reason to refuse, and only then writes, so that a
+//! The handlers of services are here, and the others in their features' folders.
+//! Each handler first looks for a reason to refuse, and only then writes, so that a
 //! refused command changes nothing.
 
 mod audited;

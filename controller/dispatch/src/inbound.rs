@@ -63,7 +63,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// What to record if the clock of a node was set since it registered.
+/// The command that records a node's clock offset, if that has changed since it registered.
 fn clock_change(state: &State, id: NodeId, clock_ms: u64) -> Option<Command> {
     let at = clock();
     let known = &state.node(&id).filter(|_| clock_ms != 0)?.description;

@@ -14,7 +14,7 @@ use controller_core::network::fabric::fabric;
 use controller_core::{NodeId, State};
 use controller_registry::{dispatch, grant, login};
 use controller_routes::dispatch::floating;
-use controller_routes::dispatch::routing::Told;
+use controller_routes::dispatch::routing::LastSent;
 use proto::v1;
 use proto::v1::session_response::Message as Down;
 use tokio::sync::{Mutex, mpsc};
@@ -49,9 +49,9 @@ pub(crate) async fn run(
         floating: v1::FloatingPlan::default(),
         managers: None,
         sent: None,
-        images: dispatch::Told::default(),
-        routing: Told::default(),
-        volumes: controller_volumes::dispatch::Told::default(),
+        images: dispatch::LastSent::default(),
+        routing: LastSent::default(),
+        volumes: controller_volumes::dispatch::LastSent::default(),
     };
     loop {
         // Room first: what is sent is what holds when the agent can take it.
@@ -82,7 +82,7 @@ pub(crate) async fn run(
     }
 }
 
-/// What was sent so far; each message names the one it applies to.
+/// The assignments sent so far; each message names the one it applies to.
 struct Chain {
     ca: Ca,
     /// The roots because of which the agent was told to renew its certificate.
@@ -93,11 +93,11 @@ struct Chain {
     floating: v1::FloatingPlan,
     /// As they were last sent.
     managers: Option<v1::Managers>,
-    /// What the agent knows, and the State that it follows from.
+    /// The assignments that the agent has, and the State that they came from.
     sent: Option<(AssignmentSet, State)>,
-    images: dispatch::Told,
-    routing: Told,
-    volumes: controller_volumes::dispatch::Told,
+    images: dispatch::LastSent,
+    routing: LastSent,
+    volumes: controller_volumes::dispatch::LastSent,
 }
 
 impl Chain {

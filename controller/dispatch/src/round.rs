@@ -13,7 +13,7 @@ use controller_core::network::fabric::FabricChanges;
 /// From how many earlier versions a round keeps the changes.
 const MAX_VERSIONS: usize = 8;
 
-/// What the sessions share. They queue for it in a fair lock.
+/// The State and results that sessions share. They queue for it in a fair lock.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     pub(super) state: State,
@@ -42,7 +42,7 @@ impl Round {
         self.state = newest;
     }
 
-    /// What has changed on the networks since `old`.
+    /// The changes of the networks since `old`.
     pub(super) fn changes_since(&mut self, old: &State) -> &FabricChanges {
         if self.changes.len() > MAX_VERSIONS {
             self.changes.pop_first();

@@ -60,7 +60,7 @@ impl Registration {
         self.serial
     }
 
-    /// What all sessions share to build their messages.
+    /// The round in which all sessions build their messages.
     pub(crate) fn round(&self) -> Arc<tokio::sync::Mutex<Round>> {
         Arc::clone(&self.sessions.round)
     }

@@ -27,7 +27,6 @@ use controller_consensus::Member;
 use controller_consensus::own::Own;
 use controller_consensus::store::{Store, settled};
 use controller_core::State;
-use futures::stream::StreamExt as _;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
@@ -106,7 +105,7 @@ fn others(
 pub(crate) use self::member::run as keep_members;
 
 /// How long another controller may take to take over the leadership.
-const HAND_OVER: Duration = Duration::from_secs(3);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Hands the leadership over, if this controller has it and somebody can take it, and waits until that is known.
 pub async fn hand_over(store: &Store) {
@@ -116,7 +115,7 @@ pub async fn hand_over(store: &Store) {
     store.transfer(successor).await;
     let mut status = store.status_changes();
     let taken = status.wait_for(|status| status.leader.is_some_and(|leader| leader != own));
-    match timeout(HAND_OVER, taken).await {
+    match timeout(HAND_OVER_TIMEOUT, taken).await {
         Ok(_) => tracing::info!("controller {successor} is now the leader"),
         Err(_) => tracing::warn!("the leadership transfer timed out"),
     }

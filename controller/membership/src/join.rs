@@ -34,7 +34,7 @@ pub enum JoinError {
     /// The cluster cannot answer now.
     #[error("the cluster could not admit this controller: {0}; try again")]
     Unavailable(String),
-    /// What it answered makes no sense.
+    /// The controller's answer is malformed.
     #[error("the cluster's answer cannot be used: {0}")]
     Answer(String),
     /// TLS could not be set up.

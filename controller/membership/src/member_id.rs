@@ -33,7 +33,7 @@ fn path(data_dir: &Path) -> PathBuf {
 }
 
 impl MemberId {
-    /// What the directory says; none when it says nothing.
+    /// Reads the ID from a data directory; `None` if it has none.
     pub fn load(data_dir: &Path) -> Result<Option<Self>, MemberIdError> {
         let path = path(data_dir);
         let read = read_if_there(&path).and_then(|text| {

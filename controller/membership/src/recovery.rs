@@ -39,9 +39,9 @@ pub enum RecoveryError {
          or shut it down permanently first"
     )]
     Behind {
-        /// Of that controller.
+        /// That controller's name.
         name: String,
-        /// Of that controller.
+        /// That controller's address.
         address: String,
         /// Index of its last entry.
         theirs: u64,
@@ -107,7 +107,7 @@ pub enum RecoveryError {
     Refused(Refusal),
 }
 
-/// What the recovered cluster contains.
+/// A summary of the recovered cluster.
 #[derive(Debug)]
 pub struct Recovered {
     /// This controller's number from now on.

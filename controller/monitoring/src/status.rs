@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use controller_api::Observer as _;
 use controller_api::finding::to_wire;
 use controller_base::clock::clock;
 use controller_core::finding::{Observed, Traffic};
@@ -21,7 +20,7 @@ pub(crate) fn findings(context: &Context) -> Vec<v1::Finding> {
     findings.into_iter().map(|finding| to_wire(&state, finding)).collect()
 }
 
-/// What the checks need beyond the State.
+/// Collects the input of the checks that is not in the State.
 pub(crate) fn observe(context: &Context, state: &State) -> Observed {
     let raft = context.store.status();
     let members = context.store.group().members.into_iter();

@@ -76,7 +76,7 @@ struct Round {
 }
 
 impl Round {
-    /// Of one kind, or of all.
+    /// The usage of objects of one kind, or of all.
     fn usages(&self, kind: Option<UsageKind>) -> Vec<v1::ObjectUsage> {
         let sums = self.sums.iter().filter(|(key, _)| kind.is_none_or(|kind| key.kind == kind));
         sums.map(|(key, figures)| key.usage(self.at_ms, *figures)).collect()

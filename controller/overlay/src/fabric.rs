@@ -7,7 +7,7 @@ use controller_core::network::fabric::{FabricDiff, FabricName, FabricNode, Fabri
 use controller_core::{Network, NetworkAddress, PublishedPort};
 use proto::v1;
 
-/// What an agent has to learn.
+/// The changes of the cluster's networks, as a message for an agent.
 pub fn fabric(diff: &FabricDiff) -> v1::Fabric {
     v1::Fabric {
         underlay: diff.underlay.as_ref().map(underlay::to_wire),

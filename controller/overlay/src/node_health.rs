@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(50);
 
-/// Of one session.
+/// The health of one node, as its current session shows it.
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
     /// The agent's last report.
@@ -46,7 +46,7 @@ impl Observation {
     }
 }
 
-/// Of all sessions; clones share them.
+/// The health of all connected nodes; clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Observations(Arc<Mutex<BTreeMap<NodeId, Weak<Mutex<Observation>>>>>);
 
@@ -115,5 +115,25 @@ pub async fn describe(
             .and_then(|node| node.description.public_address)
             .map(|address| address.to_string())
             .unwrap_or_default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use controller_core::Ids;
+
+    use super::*;
+
+    #[test]
+    fn only_the_newest_session_of_a_node_counts() {
+        let observations = Observations::default();
+        let node = Ids::new(1).node();
+        let old = observations.begin(node);
+        let new = observations.begin(node);
+        new.lock().dialled = Some(Err("refused".to_owned()));
+        drop(old);
+        assert_eq!(observations.all()[&node].dial_error.as_deref(), Some("refused"));
+        drop(new);
+        assert!(!observations.has_session(&node) && observations.all().is_empty());
     }
 }

@@ -23,7 +23,7 @@ use crate::grant::Grant;
 
 /// Nodes beyond the needed copies that an upload may go to when others fail.
 const SPARE_TARGETS: usize = 2;
-/// Of the manifests that share a blob, those whose holders are named.
+/// A lookup of a shared blob names the holders of at most this many manifests.
 const MAX_MANIFESTS_PER_BLOB: usize = 64;
 
 impl Context {
@@ -200,7 +200,7 @@ fn peer(node: &Node) -> v1::PeerNode {
     convert::peer(node.into())
 }
 
-/// What a request asks of a repository that exists.
+/// Answers a lookup in an existing repository.
 fn contents(state: &State, repository: &Repository, request: &v1::LookupRequest) -> v1::LookupResponse {
     let holders = |ids: &BTreeSet<NodeId>| {
         let mut nodes: Vec<&Node> = ids.iter().filter_map(|id| state.node(id)).map(AsRef::as_ref).collect();

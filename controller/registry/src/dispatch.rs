@@ -12,16 +12,16 @@ use sha2::{Digest as _, Sha256};
 
 use crate::grant::Grant;
 
-/// What one agent was told last.
+/// The image settings that were last sent to one agent.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct LastSent {
     sent: Option<Arc<ClusterImages>>,
     /// With the version of the trust rules.
     settings: (Arc<Settings>, u64),
     has_registry: bool,
 }
 
-impl Told {
+impl LastSent {
     /// The registry and the trust rules, when they have changed.
     pub fn settings(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::ImageSettings> {
         let registry = state.registry();

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 const PURPOSE: &str = "image grant";
 const LIFETIME: Duration = Duration::from_secs(3600);
 
-/// What a grant opens.
+/// The images that a grant gives access to.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Grant {
     /// The image of a task, until that ends.
@@ -102,6 +102,32 @@ pub fn lend(ca: &Ca, state: &State, diff: &AssignmentDiff, message: &mut v1::Ass
         }
         if state.registry().repository_of(&task.spec.container.image).is_some() {
             told.auth = Some(grant.login(ca, state));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use controller_core::Ids;
+
+    use super::*;
+
+    #[test]
+    fn a_grant_opens_only_what_it_names_until_it_expires() {
+        let state = State::new();
+        assert!(Grant::repository("shop").opens(&state, "shop"));
+        assert!(!Grant::repository("shop").opens(&state, "shop/db"));
+        assert!(!Grant::Repository("shop".to_owned(), Timestamp(1)).opens(&state, "shop"));
+        assert!(!Grant::image("shop").opens(&state, "shop"));
+        assert_eq!(Grant::image("shop").shared_image(&state).as_deref(), Some("shop"));
+        assert_eq!(Grant::Image("shop".to_owned(), Timestamp(1)).shared_image(&state), None);
+    }
+
+    #[test]
+    fn the_grant_of_a_removed_task_or_node_opens_nothing() {
+        let mut ids = Ids::new(1);
+        for grant in [Grant::Task(ids.task()), Grant::Cache(ids.node())] {
+            assert!(!grant.opens(&State::new(), "shop") && grant.shared_image(&State::new()).is_none());
         }
     }
 }

@@ -7,7 +7,6 @@ use container_spec::trust::{Rule, Signer};
 use controller_api::error::ApiError;
 use controller_ca::node_client::Destination;
 use controller_core::{Refusal, Service, ServiceSpec};
-use futures::StreamExt as _;
 use proto::v1;
 use proto::v1::image_trust_client::ImageTrustClient;
 use signatures::Signature;

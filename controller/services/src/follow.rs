@@ -38,7 +38,7 @@ pub(crate) async fn run(context: Context) {
 /// The last look at a service's tag.
 struct Look {
     image: String,
-    /// Of its repository, if that is in the cluster's registry, and of the trust rules.
+    /// The newer of two versions: the trust rules', and the repository's if it is in the cluster's registry.
     version: u64,
     at: Instant,
 }

@@ -60,7 +60,7 @@ impl LeaderHandle {
         self.0.heard.lock().insert(node);
     }
 
-    /// What a node says of its own tasks. Later statuses of a task replace earlier ones.
+    /// Queues the statuses of a node's tasks. A later status of a task replaces an earlier one.
     pub fn report(&self, node: NodeId, statuses: Vec<TaskStatus>) {
         let by_task = statuses.into_iter().map(|status| (status.task, status));
         self.0.reports.lock().entry(node).or_default().extend(by_task);

@@ -16,7 +16,7 @@ use crate::Context;
 
 const MAX_CONCURRENT_PROPOSALS: usize = 64;
 
-/// What the leader knows about load; clones share it.
+/// The load of services, in the leader's memory; clones share it.
 #[derive(Clone, Debug)]
 pub struct Steering {
     memory: Arc<Mutex<Memory>>,

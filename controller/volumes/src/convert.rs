@@ -236,7 +236,7 @@ fn backup(state: &State, volume: &ClusterVolume, wanted: &Backup) -> v1::Assigne
     }
 }
 
-/// What a node says of its volumes.
+/// Parses a node's reports about its volumes.
 pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport>, SpecError> {
     let is_long = |report: &v1::VolumeReport| {
         report.name.len().max(report.snapshot.len()) > MAX_NAME_BYTES

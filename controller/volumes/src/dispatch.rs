@@ -20,14 +20,14 @@ use tonic::{Request, Response};
 use crate::convert::milliseconds;
 use crate::{Context, inventory, protection};
 
-/// What one session has been told.
+/// The volumes that were last sent to one agent.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct LastSent {
     version: Option<u64>,
     volumes: v1::VolumeAssignments,
 }
 
-impl Told {
+impl LastSent {
     /// The node's volumes, if they have changed.
     pub fn next(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::VolumeAssignments> {
         let version = Some(state.cluster_volumes_version());

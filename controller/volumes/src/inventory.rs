@@ -76,3 +76,24 @@ pub fn trash(request: v1::ReportTrashRequest) -> Trash {
             .collect(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_volumes_and_foreign_labels_are_left_out() {
+        let labels = [STACK_LABEL, "other"].map(|key| (key.to_owned(), "shop".to_owned()));
+        let volume = |name: &str, id| v1::DiskVolume {
+            name: name.to_owned(),
+            id,
+            labels: labels.clone().into(),
+            ..Default::default()
+        };
+        let volumes = vec![volume("../etc", 1), volume("data", 2), volume("huge", u64::MAX)];
+        let found = inventory(v1::Inventory { volumes, tasks: vec![v1::RunningTask::default()] });
+        assert_eq!(found.volumes.iter().map(|volume| volume.id).collect::<Vec<_>>(), [2]);
+        assert_eq!(found.volumes[0].labels.keys().collect::<Vec<_>>(), [STACK_LABEL]);
+        assert!(found.tasks.is_empty());
+    }
+}

@@ -83,17 +83,17 @@ pub fn seal(ca: &Ca, secret: &[u8]) -> Result<Sealed, CaError> {
     Ok(Sealed(ca.seal(PURPOSE, secret)?.into()))
 }
 
-/// Of the cluster's backups, with the password that no node gets.
+/// The keys of the cluster's backups, including the password that no node gets.
 pub(crate) fn cluster_keys(ca: &Ca, state: &State) -> Option<Keys> {
     Keys::parse(&ca.unseal(PURPOSE, &state.protection().policy.as_ref()?.secret.0)?).ok()
 }
 
-/// What nodes get of those.
+/// The part of those keys that nodes get.
 pub(crate) fn for_nodes(keys: &Keys) -> v1::FileValue {
     v1::FileValue { data: keys.with_password(&keys.derived_password()) }
 }
 
-/// What a node needs to open a repository. An empty name means the cluster's destination.
+/// The secret with which a node opens a repository. An empty name means the cluster's destination.
 pub fn secret(ca: &Ca, state: &State, name: &str) -> Option<v1::FileValue> {
     if name.is_empty() {
         return cluster_keys(ca, state).as_ref().map(for_nodes);

@@ -5,6 +5,7 @@
 //! program is not cut there.
 #![forbid(unsafe_code)]
 
+mod aliases;
 mod context;
 mod export;
 mod fields;

@@ -61,7 +61,7 @@ pub fn start_daemon(daemon: &Daemon) -> Telemetry {
     opentelemetry::global::set_tracer_provider(provider.clone());
     let wanted = rust_log().unwrap_or_else(|| "info".to_owned());
     let quiet = format!("{QUIET},{}", daemon.quiet);
-    let (filter, filter_error) = log_filter(&quiet, &wanted, "info");
+    let (filter, filter_error) = log_filter(&quiet, &crate::aliases::expand(&wanted), "info");
     let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let log = tracing_subscriber::fmt::layer().compact().with_target(daemon.show_target).with_ansi(colour);
     let log = log.fmt_fields(Fields).with_writer(std::io::stderr).with_filter(filter);

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{FileRow, Named, NodeRow, Row, ServiceRow, TaskRow, named::listed, short};
+use super::{FileRow, Named, NodeRow, ServiceRow, TaskRow, short};
+use crate::listed;
 
 /// `running` as Docker writes it: `Running`.
 fn capital(word: &str) -> String {

@@ -7,8 +7,8 @@ use proto::v1;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::named::listed;
 use super::{Row, bytes, ports, short_image, time};
+use crate::listed;
 
 /// Characters of a command that a table shows.
 const COMMAND: usize = 30;

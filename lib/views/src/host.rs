@@ -111,7 +111,7 @@ impl Named for ImageRow {
             ("CreatedAt", "CREATED AT", self.created_at.clone().into()),
             ("Size", "SIZE", bytes(self.size_bytes).into()),
             ("Platform", "PLATFORM", self.platform.clone().into()),
-            ("Labels", "LABELS", super::named::listed(&labels).into()),
+            ("Labels", "LABELS", crate::listed(&labels).into()),
             ("Label", "LABEL", labels),
         ]
     }

@@ -424,6 +424,13 @@ pub fn is_job(service: &Service) -> bool {
     matches!(mode, Some(Mode::ReplicatedJob | Mode::GlobalJob))
 }
 
+/// `key=value,...`
+pub(crate) fn listed(labels: &Value) -> String {
+    let pairs = labels.as_object().into_iter().flatten();
+    let pairs = pairs.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()));
+    pairs.collect::<Vec<_>>().join(",")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

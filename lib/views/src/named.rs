@@ -3,7 +3,8 @@
 use proto::v1;
 use serde_json::{Value, json};
 
-use super::{ContainerRow, Named, Row, SizedContainerRow, UsageRow, VolumeRow};
+use super::{ContainerRow, Named, SizedContainerRow, UsageRow, VolumeRow};
+use crate::listed;
 
 impl Named for ContainerRow {
     fn fields(&self) -> Vec<(&'static str, &'static str, Value)> {
@@ -62,13 +63,6 @@ impl Named for VolumeRow {
             ("Label", "LABEL", labels),
         ]
     }
-}
-
-/// `key=value,...`
-pub(crate) fn listed(labels: &Value) -> String {
-    let pairs = labels.as_object().into_iter().flatten();
-    let pairs = pairs.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()));
-    pairs.collect::<Vec<_>>().join(",")
 }
 
 /// An event as Docker's `--format '{{json .}}'` prints it.

@@ -6,8 +6,8 @@ use proto::v1;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::named::listed;
 use super::{Named, Row, short, time};
+use crate::listed;
 
 /// A network of this host, or of the cluster.
 #[derive(Debug, Serialize)]

@@ -10,9 +10,7 @@ use container_spec::isolation::{
 use container_spec::mount::{Bind, Mount, Spread, Tmpfs, VolumeOptions};
 use container_spec::task::TaskOptions;
 use proto::v1;
-use serde_json::{Value, json};
-
-use super::spec::{merged, pruned};
+use serde_json::{Map, Value, json};
 
 /// All options that are set.
 pub(crate) fn show(options: &TaskOptions) -> Value {
@@ -214,4 +212,38 @@ fn mount(mount: &Mount) -> Value {
         "tmpfs_mode": mode.map(|mode| format!("{mode:04o}")),
         "tmpfs_options": options,
     }))
+}
+
+/// Maps that users write. An entry of theirs is shown even if its value is empty.
+const USER_MAPS: [&str; 7] =
+    ["annotation", "container_label", "label", "log_opt", "sysctl", "volume_label", "volume_opt"];
+
+/// One object with those fields of several that say something; a later field wins.
+pub(crate) fn merged(parts: impl IntoIterator<Item = Value>) -> Value {
+    let fields = parts.into_iter().filter_map(|part| match pruned(part) {
+        Value::Object(fields) => Some(fields),
+        _ => None,
+    });
+    Value::Object(fields.flatten().collect())
+}
+
+/// Without fields that say nothing.
+pub(crate) fn pruned(value: Value) -> Value {
+    let says = |value: &Value| match value {
+        Value::Null | Value::Bool(false) => false,
+        Value::String(text) => !text.is_empty(),
+        Value::Array(list) => !list.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+        Value::Bool(true) | Value::Number(_) => true,
+    };
+    match value {
+        Value::Object(fields) => {
+            let fields = fields.into_iter().map(|(name, value)| {
+                let value = if USER_MAPS.contains(&name.as_str()) { value } else { pruned(value) };
+                (name, value)
+            });
+            Value::Object(fields.filter(|(_, value)| says(value)).collect::<Map<_, _>>())
+        }
+        other => other,
+    }
 }

@@ -6,11 +6,9 @@ use container_spec::task::TaskOptions;
 use proto::v1;
 use serde_json::{Map, Value, json};
 
-use super::{options, port::ports, short_image};
-
-/// Maps that users write. An entry of theirs is shown even if its value is empty.
-const USER_MAPS: [&str; 7] =
-    ["annotation", "container_label", "label", "log_opt", "sysctl", "volume_label", "volume_opt"];
+use super::port::ports;
+use super::{options, short_image};
+use crate::options::{merged, pruned};
 
 /// The specification of a service.
 #[must_use]
@@ -71,15 +69,6 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
     merged([container, options, placement(&where_to.clone().unwrap_or_default()), tasks])
 }
 
-/// One object with those fields of several that say something; a later field wins.
-pub(crate) fn merged(parts: impl IntoIterator<Item = Value>) -> Value {
-    let fields = parts.into_iter().filter_map(|part| match pruned(part) {
-        Value::Object(fields) => Some(fields),
-        _ => None,
-    });
-    Value::Object(fields.flatten().collect())
-}
-
 fn program(container: v1::ContainerSpec) -> Value {
     let v1::ContainerSpec {
         image,
@@ -135,27 +124,6 @@ fn placement(placement: &v1::Placement) -> Value {
 /// 0 stands for what was not named.
 fn some<N: PartialEq + Default + Into<u64>>(number: N) -> Option<u64> {
     (number != N::default()).then(|| number.into())
-}
-
-/// Without fields that say nothing.
-pub(crate) fn pruned(value: Value) -> Value {
-    let says = |value: &Value| match value {
-        Value::Null | Value::Bool(false) => false,
-        Value::String(text) => !text.is_empty(),
-        Value::Array(list) => !list.is_empty(),
-        Value::Object(fields) => !fields.is_empty(),
-        Value::Bool(true) | Value::Number(_) => true,
-    };
-    match value {
-        Value::Object(fields) => {
-            let fields = fields.into_iter().map(|(name, value)| {
-                let value = if USER_MAPS.contains(&name.as_str()) { value } else { pruned(value) };
-                (name, value)
-            });
-            Value::Object(fields.filter(|(_, value)| says(value)).collect::<Map<_, _>>())
-        }
-        other => other,
-    }
 }
 
 fn network(v1::ServiceNetwork { network, aliases, addresses }: &v1::ServiceNetwork) -> Value {

@@ -34,7 +34,7 @@ pub(super) async fn save(
     })))
 }
 
-/// What a message after the first one is.
+/// The content of a message after the first.
 pub(super) enum Part {
     Archive(Bytes),
     Complete,

@@ -119,7 +119,7 @@ async fn fetch(engine: &Engine, neighbours: &Neighbours) {
 /// Decides when images expire, from what was seen of them since the agent started.
 #[derive(Debug, Default)]
 struct Expiry {
-    /// What the controller pinned last time.
+    /// The images that the controller pinned last time.
     hashes: BTreeSet<String>,
     seen: BTreeMap<String, Seen>,
 }

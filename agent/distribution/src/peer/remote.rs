@@ -16,7 +16,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 /// The largest piece of a layer with what is around it: many of them may wait for the disk.
-const MESSAGE_MAX: usize = 128 << 10;
+const MAX_MESSAGE_BYTES: usize = 128 << 10;
 
 /// One node, for one pull.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Peer for Remote {
                 patience_ms: milliseconds(request.timeout),
             };
             let client = PeerClient::new(self.channel().await?);
-            let answer = client.max_decoding_message_size(MESSAGE_MAX).get_layer(request).await;
+            let answer = client.max_decoding_message_size(MAX_MESSAGE_BYTES).get_layer(request).await;
             let pieces = answer.map_err(|status| fault(&status))?.into_inner();
             Ok(pieces.map(|piece| piece.map(|piece| piece.piece).map_err(|status| fault(&status))).boxed())
         };

@@ -11,7 +11,7 @@ use crate::EngineError;
 use crate::container::commit::{Instruction, change};
 use crate::content::Digest;
 use crate::image::{
-    ImageFilter, Loaded, NewImage, Platform, PullError, PullProgress, Reclaimed, Reference, Removal, User,
+    ImageFilter, Loaded, NewImage, Platform, PullError, PullProgress, Reclaimed, Reference, Removal,
 };
 
 /// How an image is made of a file system.
@@ -136,20 +136,6 @@ impl Engine {
             Ok(made?)
         })
         .await
-    }
-
-    /// Removes what neither an image nor a container refers to.
-    pub async fn collect_garbage(&self) -> Result<Reclaimed, EngineError> {
-        let engine = self.clone();
-        to_its_end(async move {
-            Ok(engine.context.images.collect(|| engine.context.registry.images_in_use()).await?)
-        })
-        .await
-    }
-
-    /// The names of the containers that use an image, given everything it leads to and its names.
-    pub fn users_of_image(&self, all: &BTreeSet<Digest>, names: &[Reference]) -> Vec<User> {
-        self.context.registry.image_users(all, names)
     }
 }
 

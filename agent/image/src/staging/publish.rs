@@ -1,7 +1,6 @@
 //! Pushes a named image, after compressing the layers that were built here.
 
 use agent_base::caller::Caller;
-use futures::StreamExt as _;
 
 use crate::push::{PushOptions, PushProgress, Pushed, upload};
 use crate::store::ImageRecord;

@@ -13,7 +13,7 @@ const TICK_NS: u64 = 10_000_000;
 /// The unit of `/proc/diskstats`, whatever the device.
 const SECTOR_BYTES: u64 = 512;
 
-/// What cannot be read is absent.
+/// The host's usage. A figure that cannot be read is absent.
 #[derive(Debug, Default)]
 pub(crate) struct Host {
     /// The time that all processors have worked since the boot.

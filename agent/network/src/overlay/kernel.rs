@@ -53,7 +53,7 @@ impl Kernel {
             format!("{verb} {}", message::describe(key))
         };
         let Some(message) = message::write(key, value, self.interfaces) else {
-            // It went with its interface, or is there for the sake of others that are not.
+            // The entry's interface is gone. That is an error only when a route, forwarding or encryption entry is to be added.
             let (Some(_), Key::Route(..) | Key::Forward(..) | Key::Encrypted(_)) = (value, key) else {
                 return Ok(());
             };

@@ -46,10 +46,10 @@ pub(super) type Balance = BTreeMap<IpAddr, Vec<IpAddr>>;
 /// Names on one network with the addresses that they give.
 pub(super) type Names = Vec<(String, Vec<IpAddr>)>;
 
-/// What a message changes.
+/// The parts of the networks that a message changes.
 #[derive(Debug, Default)]
 pub(super) struct Touched {
-    /// Of the routes.
+    /// The changes of the kernel's routes.
     pub(super) routes: OverlayChange,
     /// Where virtual addresses lead now.
     pub(super) balance: Balance,
@@ -66,7 +66,7 @@ pub(super) struct Touched {
 }
 
 impl Known {
-    /// What was told in a message, and perhaps in others before it.
+    /// Starts from one message, which may be several merged ones.
     pub(super) fn new(message: Fabric) -> Self {
         let mut known = Self::default();
         known.apply(message);
@@ -198,7 +198,7 @@ impl Known {
         self.networks.values().map(|network| (network.id.clone(), spec(network))).collect()
     }
 
-    /// What the packet filter is to know of networks.
+    /// The packet filter's rules for each network.
     pub(super) fn rules(&self) -> Vec<OverlayRules> {
         let rules = |network| OverlayRules {
             subnets: subnets(network),
@@ -347,7 +347,7 @@ fn container_names(task: &FabricTask) -> impl Iterator<Item = ((String, String),
     })
 }
 
-/// Those that can be read, with their networks.
+/// The addresses that parse, with their networks.
 fn addresses(addresses: &[NetworkAddress]) -> impl Iterator<Item = (&String, IpAddr)> {
     addresses.iter().filter_map(|address| Some((&address.network_id, address.address.parse().ok()?)))
 }

@@ -9,7 +9,7 @@ use proto::v1::Fabric;
 
 use super::known::Known;
 
-/// What is in the file. Encoded messages that follow each other read as one.
+/// The content of the file. Encoded messages that follow each other read as one.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Record {
     #[prost(string, tag = "1")]

@@ -63,7 +63,7 @@ impl Hook {
         self.program.is_none() || self.calls.as_ref().is_some_and(AbortOnDropHandle::is_finished)
     }
 
-    /// What went wrong lately.
+    /// The hook's recent failure, if any.
     pub(super) fn failure(&self) -> Option<String> {
         self.failure.lock().clone().filter(|(at, _)| at.elapsed() < PENALTY).map(|(_, problem)| problem)
     }

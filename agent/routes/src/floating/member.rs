@@ -38,7 +38,7 @@ pub(super) struct Member {
     router: agent_router::Client,
     hook: Hook,
     plan: FloatingPlan,
-    /// Of the plan; none while this node takes no part.
+    /// The plan's addresses; none while this node takes no part.
     addresses: Vec<IpAddr>,
     /// The tasks that talk to the other routers of the plan.
     exchanges: JoinSet<()>,
@@ -46,7 +46,7 @@ pub(super) struct Member {
     survey: watch::Sender<Survey>,
     /// When the router was last seen to accept connections.
     served: Option<Instant>,
-    /// What is on the interface.
+    /// The addresses that are on the interface now.
     held: Vec<IpAddr>,
     acquired: Instant,
     announced: Instant,

@@ -69,7 +69,7 @@ pub fn convergence(known: Convergence) -> v1::Convergence {
     v1::Convergence { state: state.into(), message, ends }
 }
 
-/// What a service ran and runs, the latest first.
+/// The revisions of a service, the latest first.
 pub fn revisions(service: &Service) -> Vec<v1::Revision> {
     let earlier = service.history.iter().rev().cloned();
     let one = |(at, revision): (usize, Revision)| v1::Revision {
@@ -178,7 +178,7 @@ fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-/// What a tag was resolved to; empty for an image that names its digest itself.
+/// The digest that a tag was resolved to; empty for an image that names its digest itself.
 fn resolved(image: &str, digest: Option<&str>) -> String {
     digest.filter(|_| !image.contains('@')).unwrap_or_default().to_owned()
 }

@@ -40,7 +40,7 @@ fn revision(revision: &StackRevision) -> v1::StackRevision {
     }
 }
 
-/// What happens to one object.
+/// One planned change of a stack, as a message.
 pub fn difference(difference: &Difference) -> v1::StackDifference {
     let action = match difference.action {
         Action::Create => stack_difference::Action::Create,

@@ -71,7 +71,7 @@ pub(super) fn availability_to_wire(availability: Availability) -> v1::node::Avai
     }
 }
 
-/// What people let a node do.
+/// Parses a node's availability: active, pause or drain.
 pub fn availability(number: i32) -> Result<Availability, SpecError> {
     Ok(match v1::node::Availability::try_from(number) {
         Ok(v1::node::Availability::Active) => Availability::Active,

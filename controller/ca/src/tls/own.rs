@@ -64,7 +64,7 @@ impl OwnCertificate {
         Ok(())
     }
 
-    /// What is shown to peers now.
+    /// The current certificate and its key.
     #[must_use]
     pub fn certified(&self) -> Arc<CertifiedKey> {
         Arc::clone(&self.current.read().key)

@@ -42,7 +42,7 @@ impl VerifiedPeer {
     }
 }
 
-/// What every request carries in its extensions about its connection.
+/// The caller's address and certificate, in the extensions of every request.
 #[derive(Clone, Debug)]
 pub struct Peer {
     /// Where the connection comes from.

@@ -84,7 +84,7 @@ impl ClientCertVerifier for Trust {
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&self.provider));
         let verifier = verifier.build().map_err(|error| unusable(&error))?;
         match verifier.verify_client_cert(end_entity, intermediates, now) {
-            // What else it may not do any more is up to `server/access.rs`.
+            // What else it may not do any more is up to `controller_access`.
             Err(Error::InvalidCertificate(
                 CertificateError::Expired | CertificateError::ExpiredContext { .. },
             )) => {

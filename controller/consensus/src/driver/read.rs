@@ -14,7 +14,7 @@ use crate::step::RaftOutput;
 struct Waiting {
     context: u64,
     id: u64,
-    /// What must be applied first; none until a majority has answered.
+    /// The log index to apply before the read; `None` until a majority has answered.
     index: Option<u64>,
 }
 

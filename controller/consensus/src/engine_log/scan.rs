@@ -177,7 +177,7 @@ fn zeros_begin(bytes: &[u8]) -> usize {
     rest.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)
 }
 
-/// What the number of a file makes of its checksums.
+/// The value that a file's number mixes into its checksums.
 fn signature(number: u64) -> u32 {
     let low = number.to_le_bytes();
     u32::from_le_bytes([low[0], low[1], low[2], low[3]])

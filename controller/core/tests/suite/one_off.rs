@@ -138,7 +138,7 @@ fn a_job_starts_once_a_stopping_writer_of_its_data_has_ended() {
     cluster.update("db", |spec| spec.replicas = 0);
     cluster.run(Duration::from_millis(500));
     cluster.update(&job, |spec| {
-        drop(spec.labels.insert(task::ONE_OFF_START_LABEL.into(), prepared.id.to_string()))
+        drop(spec.labels.insert(task::ONE_OFF_START_LABEL.into(), prepared.id.to_string()));
     });
     cluster.run(Duration::from_millis(500));
     assert_eq!(task(&cluster, &job).desired, Desired::Ready);

@@ -84,7 +84,7 @@ impl Controllers for Context {
     }
 }
 
-/// What the State wants and what Raft's group is, side by side.
+/// The controllers, each with its wanted and its actual standing in the Raft group.
 fn list(context: &Context) -> Vec<v1::Controller> {
     let state = context.store.state();
     let group = context.store.group();

@@ -18,8 +18,8 @@ use super::{ADDRESS, INCARNATION};
 
 /// Before the next attempt. Short: an election may wait for it.
 const PAUSE: Duration = Duration::from_millis(100);
-/// What is put into one message of the call, unless a single letter is larger.
-const TOGETHER: usize = 1 << 20;
+/// The size of a batch of Raft messages, unless a single one is larger.
+const MAX_BATCH_BYTES: usize = 1 << 20;
 /// Messages of the call under way; beyond them the queue fills, and then letters are lost.
 const AHEAD: usize = 8;
 /// Bytes of a snapshot in one piece.
@@ -102,7 +102,7 @@ impl Link<'_> {
             } else {
                 messages.push(message);
             }
-            next = if bytes < TOGETHER { letters.try_recv().ok() } else { None };
+            next = if bytes < MAX_BATCH_BYTES { letters.try_recv().ok() } else { None };
         }
         messages
     }

@@ -10,7 +10,7 @@ const CLOSE: u64 = 100;
 /// Fewer live voters than this are not made fewer still because one is dead: the group would gain nothing.
 const ENOUGH: usize = 3;
 
-/// What the leader does next.
+/// The leader's next change of the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// Change Raft's group.
@@ -21,7 +21,7 @@ pub enum Step {
     Forget(u64),
 }
 
-/// What is known when a step is chosen.
+/// The input for choosing a step.
 #[derive(Debug)]
 pub struct View<'a> {
     /// This controller, which leads.

@@ -104,7 +104,7 @@ pub(super) struct Point {
 }
 
 impl Point {
-    /// Of a single sample.
+    /// Begins with a single sample.
     pub(super) fn new(at_ms: u64, figures: Figures) -> Self {
         Self { at_ms, mean: figures, max: figures }
     }

@@ -18,7 +18,7 @@ use super::Key;
 use super::figures::{Figures, Point};
 use super::ring::{Ring, file_bytes};
 
-/// Of all files together, in whole blocks.
+/// The size of all history files together, in whole blocks.
 pub(super) const MAX_BYTES: u64 = 195_000_000;
 const BLOCK_BYTES: u64 = 4096;
 /// The last free space is left to the Raft log.

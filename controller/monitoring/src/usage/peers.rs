@@ -8,7 +8,6 @@ use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_ca::node_client::Destination;
 use controller_core::Controller;
-use futures::StreamExt as _;
 use proto::Streaming;
 use proto::v1::usage_client::UsageClient;
 use proto::v1::usage_feed_client::UsageFeedClient;

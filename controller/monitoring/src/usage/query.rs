@@ -45,7 +45,7 @@ impl Tier {
     }
 }
 
-/// What to read for a request, and how to merge it.
+/// The series to read for a request, and how to merge them.
 #[derive(Clone, Debug)]
 pub(super) struct Query {
     /// An index of [`TIERS`].

@@ -9,7 +9,7 @@ use proto::v1::{self, UsageKind};
 use super::Key;
 use super::figures::{DISK, ERRORS, Figures, LATENCY_P50, LATENCY_P95, REQUESTS, TASKS};
 
-/// Of one node. Tasks and routes are bounded by the State.
+/// The most volumes in one node's sample. Tasks and routes are bounded by the State.
 const MAX_VOLUMES: usize = 1_000;
 const MAX_VOLUME_NAME_BYTES: usize = 255;
 const MAX_LATENCY_BOUNDS: usize = 64;

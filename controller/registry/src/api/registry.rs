@@ -172,7 +172,7 @@ pub(super) fn check_agents(state: &State, feature: &str) -> Result<(), ApiError>
     })
 }
 
-/// What a new host name means for the services that exist.
+/// Warnings about existing services that a new host name affects.
 fn warnings(state: &State, settings: &Settings) -> Vec<String> {
     let Some(route) = settings.route().filter(|_| settings.host != state.registry().settings.host) else {
         return Vec::new();

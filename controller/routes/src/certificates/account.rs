@@ -13,9 +13,9 @@ use super::error::one_line;
 use super::http::Https;
 use super::{Error, Vault};
 
-/// What the account's credentials are encrypted for.
+/// The purpose under which an account's credentials are encrypted.
 const CREDENTIALS: &str = "ACME account";
-/// What the key of an external account is encrypted for.
+/// The purpose under which the key of an external account is encrypted.
 const BINDING: &str = "ACME external account";
 /// The longest key of an external account, in characters.
 const MAX_KEY: usize = 1024;

@@ -50,7 +50,7 @@ enum Stage {
     Finalized,
 }
 
-/// What an attempt remembers across repeated requests.
+/// The progress of one attempt, across repeated requests.
 struct Run<'a> {
     acme: &'a Acme,
     attempt: &'a Attempt,
@@ -333,7 +333,7 @@ impl Run<'_> {
         }))
     }
 
-    /// What the directory says about an order that is invalid.
+    /// The ACME server's reason for an invalid order.
     async fn refusal(&self, order: &mut Order) -> Error {
         let of_order = order.state().error.as_ref().and_then(|problem| problem.detail.clone());
         let of_challenge = async {

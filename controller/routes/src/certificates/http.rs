@@ -29,7 +29,7 @@ pub(super) const BAD_NONCE: &str = "urn:ietf:params:acme:error:badNonce";
 #[derive(Clone, Debug)]
 pub(super) struct Https {
     client: Client,
-    /// Of the last answer.
+    /// The `Retry-After` of the last response.
     retry_after: Arc<Mutex<Option<Duration>>>,
 }
 

@@ -146,7 +146,7 @@ pub(super) fn request(host: &str, key: &str) -> Result<Vec<u8>, Error> {
     Ok(params(&[host], 1)?.serialize_request(&KeyPair::from_pem(key)?)?.der().to_vec())
 }
 
-/// What a directory knows the first certificate of a chain by (RFC 9773, 4.1).
+/// The ID of a chain's first certificate for ACME renewal information (RFC 9773, 4.1).
 pub(super) fn identifier(chain: &str) -> Option<CertificateIdentifier<'static>> {
     let leaf = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
     let (_, parsed) = x509_parser::parse_x509_certificate(&leaf).ok()?;

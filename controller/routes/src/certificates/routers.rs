@@ -20,7 +20,7 @@ const POLL_EVERY: Duration = Duration::from_millis(50);
 /// The most challenges that are remembered for one node.
 const MAX_CHALLENGES: usize = 4096;
 
-/// What agents acknowledge a challenge by.
+/// The ID by which agents acknowledge a challenge.
 pub(crate) fn challenge_id(challenge: &Challenge) -> u64 {
     let text = match challenge {
         Challenge::Http { answer, .. } => answer,

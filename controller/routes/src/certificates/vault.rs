@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 
 use super::{Error, pem};
 
-/// What the key of the internal CA is encrypted for; no host has this name.
+/// The purpose under which the internal CA's key is encrypted; no host has this name.
 const AUTHORITY: &str = "the internal CA";
 /// By how much the clock of whoever made a certificate may be ahead.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);

@@ -10,16 +10,16 @@ use sha2::{Digest as _, Sha256};
 use super::served;
 use crate::certificates::{challenge_id, open_key};
 
-/// What one agent was told last.
+/// The routes that were last sent to one agent.
 #[derive(Debug, Default)]
-pub struct Told {
+pub struct LastSent {
     /// The State's routing version, if the node was a router.
     version: Option<u64>,
-    /// Of the message; `None` while it had no routes.
+    /// The hash of that message; `None` while it had no routes.
     digest: Option<[u8; 32]>,
 }
 
-impl Told {
+impl LastSent {
     /// All that the node is to serve, if that has changed.
     pub fn next(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::Routing> {
         let version = state.is_router(node).then(|| state.routing_version());

@@ -171,7 +171,7 @@ pub(super) fn shown(state: &State, caller: &Caller, service: &Service) -> v1::Se
     shown
 }
 
-/// What was just written; it is gone when somebody removed it in this very moment.
+/// Reads a service back after a write. It fails if the service was removed in between.
 fn read(context: &Context, id: &ServiceId) -> Result<v1::Service, ApiError> {
     let state = context.store.state();
     let service = state.service(id).ok_or_else(|| ApiError::not_found("service", id.as_str()))?;

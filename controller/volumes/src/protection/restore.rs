@@ -69,7 +69,7 @@ pub(crate) async fn candidates(
     found.map_err(|why| refused(format!("{}{seen_from} {why}", origin.repository)))
 }
 
-/// What would put data on this node in the place of a volume.
+/// The change that replaces a volume with data prepared on this node.
 pub(crate) fn replacement(state: &State, node: &Node, name: &str, from: String) -> Replacement {
     let known = state.known_volume(name);
     let volume = DiskVolume {

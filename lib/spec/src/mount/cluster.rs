@@ -138,10 +138,8 @@ impl Given<'_> {
     }
 
     fn failover(&self, copies: u8, every: Duration) -> Result<Option<Failover>, ParseError> {
-        let max_loss =
-            self.parsed("max-loss", |text| duration(text, Duration::from_secs(1)).map_err(Into::into))?;
-        let lease =
-            self.parsed("lease", |text| duration(text, Duration::from_secs(3)).map_err(Into::into))?;
+        let max_loss = self.parsed("max-loss", |text| duration(text, Duration::from_secs(1)))?;
+        let lease = self.parsed("lease", |text| duration(text, Duration::from_secs(3)))?;
         match self.text("on-loss").trim() {
             "" | "wait" if max_loss.is_none() && lease.is_none() => Ok(None),
             "" | "wait" => Err("max-loss and lease apply only with on-loss: restore".into()),
@@ -155,12 +153,9 @@ impl Given<'_> {
     }
 
     fn backup(&self) -> Result<Option<Backup>, ParseError> {
-        let to = self.parsed("backup-to", |text| {
-            check_repository(text).map(|()| text.to_owned()).map_err(Into::into)
-        })?;
+        let to = self.parsed("backup-to", |text| check_repository(text).map(|()| text.to_owned()))?;
         let Some(to) = to else { return Ok(None) };
-        let every =
-            self.parsed("backup-every", |text| duration(text, Duration::from_secs(1)).map_err(Into::into))?;
+        let every = self.parsed("backup-every", |text| duration(text, Duration::from_secs(1)))?;
         Ok(Some(Backup {
             to,
             secret: self.text("backup-secret"),
@@ -183,8 +178,7 @@ impl Options {
             count.ok_or_else(|| format!("{text:?} is not a number from 0 to {MAX_COPIES}").into())
         })?;
         let copies = copies.unwrap_or_default();
-        let every =
-            given.parsed("every", |text| duration(text, Duration::from_secs(1)).map_err(Into::into))?;
+        let every = given.parsed("every", |text| duration(text, Duration::from_secs(1)))?;
         let every = every.unwrap_or(if copies == 0 { Duration::ZERO } else { MINUTE });
         Ok(Self {
             size: given.parsed("size", size)?,

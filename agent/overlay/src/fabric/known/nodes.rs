@@ -19,7 +19,7 @@ pub(crate) enum Distance {
     Unreachable,
 }
 
-/// Of the nodes that are not near, by ID.
+/// The distance of each node that is not near, by ID.
 pub(crate) type Distances = BTreeMap<String, Distance>;
 
 /// Those with the least distance. Even unreachable ones are better than none: the probes may be wrong.

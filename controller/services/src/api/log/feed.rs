@@ -44,7 +44,7 @@ pub(super) struct Feed {
     /// Takes the lines until the node has caught up or failed.
     past: Option<mpsc::Sender<Batch>>,
     live: mpsc::Sender<Batch>,
-    /// What the next call asks for.
+    /// The request of the next call.
     request: v1::ServiceLogsRequest,
     resume_ns: HashMap<String, u64>,
     /// The caller knows that the node does not answer.

@@ -24,7 +24,7 @@ pub(super) struct Query {
     pub(super) request: v1::ServiceLogsRequest,
     /// The error if no node knows the name either. `None` if the service or stack exists.
     pub(super) not_found: Option<Status>,
-    /// Those that were meant when the call began. Without any, nodes go by the name.
+    /// The services that matched when the call began. Without any, nodes match by name.
     services: Vec<ServiceId>,
     /// When the stack began. Its removed services count from then on; older ones belonged to an earlier stack.
     pub(super) stack_since_ms: u64,

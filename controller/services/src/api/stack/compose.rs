@@ -15,7 +15,7 @@ use super::plan::{Trial, about};
 
 /// The numbers that are given out, as in Swarm.
 const AUTOMATIC_PORTS: RangeInclusive<u16> = 30_000..=32_767;
-/// Of one service.
+/// The most ports of one service that are published automatically.
 const MAX_AUTOMATIC_PORTS: usize = 32;
 const MAX_NAME_BYTES: usize = 255;
 

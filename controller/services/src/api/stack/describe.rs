@@ -23,7 +23,7 @@ pub(super) fn differs(ca: &Ca, old: &Service, new: &Service) -> bool {
     old.spec != new.spec || old.template != new.template || login(old) != login(new)
 }
 
-/// What happens to a service that is new or changes.
+/// Describes the change of a new or updated service.
 pub(super) fn service(
     state: &State,
     action: Action,

@@ -30,7 +30,7 @@ use crate::{Context, deploy};
 /// A change that is ready to be proposed.
 pub(super) struct Plan {
     pub(super) stack: String,
-    /// Of the stack; 0: there is none yet.
+    /// The stack's version; 0 for a new stack.
     pub(super) version: u64,
     pub(super) revision: StackRevision,
     pub(super) warnings: Vec<String>,
@@ -79,7 +79,7 @@ pub(super) struct Trial<'a> {
     pub(super) at: Timestamp,
     pub(super) state: State,
     pub(super) warnings: Vec<String>,
-    /// What is done when the revision begins, before any service changes.
+    /// The commands that run when the revision begins, before any service changes.
     setup: Vec<Command>,
     is_rollback: bool,
     /// The ports that have been given a number.

@@ -69,7 +69,7 @@ fn secret_name<'a>(state: &'a State, volume: &str) -> Result<&'a str, ApiError> 
     Ok(&backup.ok_or_else(|| refused(format!("volume {volume} has no x-backup of its own")))?.secret)
 }
 
-/// What nodes get from now on, and the command that stores it.
+/// The new secret for nodes, and the command that stores it.
 fn new_secret(
     context: &Context,
     state: &State,

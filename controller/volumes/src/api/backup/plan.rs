@@ -107,7 +107,7 @@ impl Deploy<'_> {
         Ok(warnings)
     }
 
-    /// What [`protection::backup_of`] will answer.
+    /// The backup policy that a volume will have after the deploy, as [`protection::backup_of`] finds it.
     fn policy(&self, name: &str, mount: &Mount) -> Option<Backup> {
         let known = self.live.known_volume(name);
         let own = match mount.is_of_cluster() {
