@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{FileRow, Named, NodeRow, ServiceRow, TaskRow, short};
+use super::{FileRow, Named, NodeRow, Row, ServiceRow, TaskRow, short};
 use crate::listed;
 
 /// `running` as Docker writes it: `Running`.

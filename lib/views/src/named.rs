@@ -3,7 +3,7 @@
 use proto::v1;
 use serde_json::{Value, json};
 
-use super::{ContainerRow, Named, SizedContainerRow, UsageRow, VolumeRow};
+use super::{ContainerRow, Named, Row, SizedContainerRow, UsageRow, VolumeRow};
 use crate::listed;
 
 impl Named for ContainerRow {

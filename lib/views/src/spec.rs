@@ -4,7 +4,7 @@
 use container_spec::defaults::STOP_GRACE;
 use container_spec::task::TaskOptions;
 use proto::v1;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::port::ports;
 use super::{options, short_image};

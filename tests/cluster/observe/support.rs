@@ -113,6 +113,9 @@ fn an_archive_has_no_secrets_and_names_what_is_missing() {
         if status.contains("may be stale") { Ok(()) } else { Err(status) }
     });
     support("--file stale.tgz", &[("cluster/status.json", "no-leader"), ("cluster/tasks.json", "sick")]);
+    for read in ["explain", "plan --replicas 2", "logs"] {
+        group.run(&format!("--stale service {read} shop_web"));
+    }
     group.kill(0, "KILL");
     support(
         "--agent-socket n0/run/agent.sock",
