@@ -24,7 +24,7 @@ fn no_descriptor_of_the_keeper_is_a_working_directory() {
     let directory = fs::File::open(&canary.path).expect("the canary");
     let leaked: Vec<_> = (0..200).map(|_| rustix::io::dup(&directory).expect("a descriptor")).collect();
     let control = lab.create(&in_directory(&lab, "/", "busybox pwd")).expect("an ordinary directory works");
-    assert_eq!(control.start().expect("it starts").wait().out.trim(), "/");
+    assert_eq!(Running::start(control).expect("it starts").wait().out.trim(), "/");
     for number in (0..300).chain([511, 1023]) {
         let cwd = format!("/proc/self/fd/{number}");
         let spec = in_directory(&lab, &cwd, "busybox pwd; echo evil > evil");
