@@ -34,7 +34,7 @@ pub struct Context {
     pub closing: Closing,
 }
 
-/// The gRPC services that the controller runs for it.
+/// The gRPC services of this feature, for the controller to run.
 pub fn feature(context: &Context) -> Feature {
     Feature { services: vec![v1::users_server::service(context.clone())], loops: vec![] }
 }

@@ -310,7 +310,7 @@ pub struct Context {
     pub nodes: NodeClients,
 }
 
-/// The gRPC services and loops that the controller runs for it.
+/// The gRPC services and loops of this feature, for the controller to run.
 pub fn feature(context: &Context, own: Arc<tls::OwnCertificate>, admin_dir: Option<PathBuf>) -> Feature {
     Feature {
         services: vec![

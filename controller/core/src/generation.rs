@@ -1,4 +1,6 @@
-//! What a controller understands. While a cluster is upgraded, controllers of two versions follow one log, and one that
+//! Generations: the versions of the Raft log's format.
+//!
+//! While a cluster is upgraded, controllers of two versions follow one log, and one that
 //! meets a command it does not know has to stop. So each says which generation of commands it knows, and nothing newer
 //! is written before all of them do.
 
@@ -16,22 +18,22 @@ pub const REGISTRY: u32 = 12;
 /// The first generation of controllers and agents in which all volumes of stacks have IDs.
 pub const PROTECTION: u32 = 13;
 
-/// The first generation that knows all of this.
-pub const UNDERLAY: u32 = 15;
-
-/// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
-/// and names the command in `command/generation.rs`.
-pub const GENERATION: u32 = 15;
-
 /// The first generation that knows colocation, hooks, Compose's names, the runs of jobs, and draining before scaling down.
 pub const COMPOSE: u32 = 14;
+
+/// The first generation that knows how nodes reach each other: see [`crate::network::underlay`].
+pub const UNDERLAY: u32 = 15;
+
+/// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
+/// and names the command in `command/generation.rs`.
+pub const GENERATION: u32 = 15;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Release {
     /// As people call it: 0.1.0.
     pub version: String,
-    /// The newest [`Command::generation`] that it understands.
+    /// The newest [`crate::command::Command::generation`] that it understands.
     pub generation: u32,
 }
 

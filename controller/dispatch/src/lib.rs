@@ -1,6 +1,5 @@
-//! The Dispatch service: the sessions of agents.
-//! Plumbing only: what a node is
-//! to run, and what changed of it, are functions of the core.
+//! The Dispatch service: the sessions of agents. It only carries messages; the core computes each node's
+//! assignments and their changes.
 //!
 //! ```text
 //!  agent ── Register ─────────────►  known to the State? a description that differs is proposed
@@ -22,7 +21,7 @@ mod managers;
 mod outbound;
 mod reach;
 mod round;
-pub mod session;
+mod session;
 mod sessions;
 
 use std::sync::Arc;
@@ -88,7 +87,7 @@ pub struct Context {
     pub closing: Closing,
 }
 
-/// The gRPC services that the controller runs for it.
+/// The gRPC services of this feature, for the controller to run.
 pub fn feature(context: &Context) -> Feature {
     let api = DispatchApi { context: context.clone(), sessions: Arc::default() };
     Feature {

@@ -51,7 +51,7 @@ pub struct Context {
     pub closing: Closing,
 }
 
-/// The gRPC services and loops that the controller runs for it.
+/// The gRPC services and loops of this feature, for the controller to run.
 pub fn feature(context: &Context, history_dir: &Path, metrics: Option<TcpListener>) -> Feature {
     Feature {
         services: vec![

@@ -38,7 +38,7 @@ pub struct Context {
     pub observations: Observations,
 }
 
-/// The gRPC services and loops that the controller runs for it.
+/// The gRPC services and loops of this feature, for the controller to run.
 pub fn feature(context: &Context) -> Feature {
     Feature {
         services: vec![v1::membership_server::service(context.clone())],

@@ -26,7 +26,7 @@ pub struct Context {
     pub challenges: Acknowledgements,
 }
 
-/// The gRPC services and loops that the controller runs for it.
+/// The gRPC services and loops of this feature, for the controller to run.
 pub fn feature(context: &Context, dns_hook: Option<PathBuf>) -> Feature {
     Feature {
         services: [v1::routes_server::service(context.clone())]

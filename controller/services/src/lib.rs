@@ -52,7 +52,7 @@ pub struct Context {
     pub closing: Closing,
 }
 
-/// The gRPC services and loops that the controller runs for it.
+/// The gRPC services and loops of this feature, for the controller to run.
 pub fn feature(context: &Context) -> Feature {
     Feature {
         services: vec![

@@ -32,7 +32,7 @@ pub struct Context {
     pub backup_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The gRPC services and loops that the controller runs for it.
+/// The gRPC services and loops of this feature, for the controller to run.
 pub fn feature(context: &Context) -> Feature {
     Feature {
         services: vec![

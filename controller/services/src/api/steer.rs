@@ -2,7 +2,7 @@
 //! or a question that the core answers from the State.
 
 use controller_api::error::ApiError;
-use controller_api::find::{node as find_node, service as find_service};
+use controller_api::find;
 use controller_api::{access, convert, redact};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
@@ -24,7 +24,7 @@ impl Steer for Context {
         request: Request<v1::ListRevisionsRequest>,
     ) -> Reply<v1::ListRevisionsResponse> {
         let state = self.store.state();
-        let mut revisions = convert::revisions(find_service(&state, &request.get_ref().service)?);
+        let mut revisions = convert::revisions(find::service(&state, &request.get_ref().service)?);
         if !Caller::of(request.extensions())?.sees_env(&state) {
             revisions.iter_mut().for_each(redact::revision);
         }
@@ -39,7 +39,7 @@ impl Steer for Context {
         let store = &self.store;
         let state = store.state();
         let mut request = request.into_inner();
-        let service = find_service(&state, &request.service)?;
+        let service = find::service(&state, &request.service)?;
         let mut warnings = Vec::new();
         let mut with_its_data = None;
         if request.restore_at_version != 0 {
@@ -85,7 +85,7 @@ impl Steer for Context {
         let (name, command) = roll_back(&state, &request)?;
         store.propose_as(&caller, with_its_data.unwrap_or(command)).await.map_err(ApiError::from)?;
         let state = store.state();
-        let service = Some(convert::service(&state, find_service(&state, &name)?, clock()));
+        let service = Some(convert::service(&state, find::service(&state, &name)?, clock()));
         Ok(Response::new(v1::RollBackServiceResponse { service, warnings }))
     }
 
@@ -96,13 +96,13 @@ impl Steer for Context {
         let caller = Caller::of(request.extensions())?;
         let store = &self.store;
         let state = store.state();
-        let service = find_service(&state, &request.get_ref().service)?;
+        let service = find::service(&state, &request.get_ref().service)?;
         let id = service.id;
         let started_in = service.update.started_in;
         let command = Command::EndCanary { id, started_in, passed: true, reason: String::new(), at: clock() };
         store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         let state = store.state();
-        let service = Some(convert::service(&state, find_service(&state, id.as_str())?, clock()));
+        let service = Some(convert::service(&state, find::service(&state, id.as_str())?, clock()));
         Ok(Response::new(v1::PromoteServiceResponse { service }))
     }
 
@@ -120,7 +120,7 @@ impl Steer for Context {
             store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         }
         let state = store.state();
-        let service = Some(convert::service(&state, find_service(&state, id.as_str())?, clock()));
+        let service = Some(convert::service(&state, find::service(&state, id.as_str())?, clock()));
         Ok(Response::new(v1::RebalanceServiceResponse { service, moves }))
     }
 
@@ -143,7 +143,7 @@ impl Steer for Context {
     ) -> Reply<v1::ExplainServiceResponse> {
         let state = self.store.state();
         let name = request.into_inner().service;
-        let service = find_service(&state, &name)?;
+        let service = find::service(&state, &name)?;
         let told = explain::explain(&state, &service.id, clock())
             .ok_or_else(|| ApiError::not_found("service", &name))?;
         let slot = |note: explain::SlotNote| v1::SlotNote { slot: note.slot, text: note.text };
@@ -167,7 +167,7 @@ impl Steer for Context {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let store = &self.store;
-        let id = find_node(&store.state(), &request.node)?.id;
+        let id = find::node(&store.state(), &request.node)?.id;
         if !request.remove_labels.is_empty() || !request.set_labels.is_empty() {
             access::check_node_labels(&store.state(), &caller)?;
         }
@@ -179,7 +179,7 @@ impl Steer for Context {
         let command = Command::UpdateNode { id, availability, labels, at: clock() };
         store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         let state = store.state();
-        let node = Some(convert::node(&state, find_node(&state, id.as_str())?));
+        let node = Some(convert::node(&state, find::node(&state, id.as_str())?));
         Ok(Response::new(v1::UpdateNodeResponse { node }))
     }
 
@@ -187,7 +187,7 @@ impl Steer for Context {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let state = self.store.state();
-        let node = find_node(&state, &request.node)?;
+        let node = find::node(&state, &request.node)?;
         state
             .check_node_removal(node, request.force)
             .map_err(|why| ApiError::from(ProposeError::Refused(why)))?;
@@ -236,7 +236,7 @@ impl Steer for Context {
 
 /// The id of the service that is meant, and what returns it.
 fn roll_back(state: &State, request: &v1::RollBackServiceRequest) -> Result<(String, Command), ApiError> {
-    let id = find_service(state, &request.service)?.id;
+    let id = find::service(state, &request.service)?.id;
     let to = (request.to != 0).then_some(request.to);
     let trace = current_traceparent();
     let command = match request.restore_at_version {
@@ -248,7 +248,7 @@ fn roll_back(state: &State, request: &v1::RollBackServiceRequest) -> Result<(Str
 
 /// Which tasks of a service are to move so that it is spread again.
 async fn misplaced(state: State, name: &str) -> Result<(ServiceId, Vec<TaskId>), Status> {
-    let id = find_service(&state, name)?.id;
+    let id = find::service(&state, name)?.id;
     // Of a large service this takes a while.
     let found = tokio::task::spawn_blocking(move || {
         state.service(&id).map(|service| schedule::misplaced(&state, service, clock())).unwrap_or_default()
@@ -272,7 +272,7 @@ async fn planned(
             Command::CreateService { id: context.ids.service(), spec, source, trace, at }
         }
         Some(Change::Update(mut update)) => {
-            let service = find_service(state, &update.service)?;
+            let service = find::service(state, &update.service)?;
             let wanted = update.spec.as_mut().and_then(|spec| spec.container.as_mut());
             if let Some(wanted) = wanted.filter(|_| !caller.sees_env(state)) {
                 redact::planned(wanted, &service.spec.container);
@@ -285,7 +285,7 @@ async fn planned(
         }
         Some(Change::RollBack(request)) => roll_back(state, &request)?.1,
         Some(Change::Drain(node)) => {
-            let id = find_node(state, &node)?.id;
+            let id = find::node(state, &node)?.id;
             let labels = std::collections::BTreeMap::new();
             Command::UpdateNode { id, availability: Some(Availability::Drain), labels, at }
         }
