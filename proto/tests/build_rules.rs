@@ -8,9 +8,9 @@ fn table(service_option: &str, rules: &str) -> Result<String, String> {
     let text = format!(
         "syntax = 'proto3'; package roadstead.v1; import 'roadstead/v1/rules.proto';
         service New {{ {service_option} rpc GetAll(Rules) returns (Rules) {{ option (rules) = {{ {rules} }}; }} }}"
-);
+    );
     std::fs::write(folder.path().join("new.proto"), text).unwrap();
-    let mut compiler = protox::Compiler::new([folder.path(), ".".as_ref()]).unwrap();
+    let mut compiler = protox::Compiler::new([folder.path(), env!("CARGO_MANIFEST_DIR").as_ref()]).unwrap();
     rules::table(&compiler.open_file("new.proto").unwrap().descriptor_pool())
         .map_err(|error| error.to_string())
 }

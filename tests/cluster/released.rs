@@ -65,7 +65,7 @@ fn released_json_fields_stay() {
     let dev = Dev::start(&host, dir.path(), &[]);
     let file = dir.path().join("compose.yaml");
     std::fs::write(&file, STACK).unwrap();
-    dev.run(&format!("stack deploy -c {} shop", file.display()));
+    dev.run(&format!("stack deploy --yes -c {} shop", file.display()));
     dev.run(&format!("user create dora --role viewer --out {}/dora", dir.path().display()));
     SETUP.iter().for_each(|line| drop(dev.run(line)));
 
@@ -92,7 +92,7 @@ fn grpcurl_finds_the_calls_of_both_daemons_by_reflection() {
     let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     dev.run(&format!("user create dora --role viewer --out {}/dora", dir.path().display()));
-    let node = itest::ctl::text(&dev.json(&["node", "ls"])[0], "name");
+    let node = itest::ctl::text(&dev.json(&["node", "ls"])[0], "id");
     let program = std::env::home_dir().expect("a home").join(".cache/roadstead/grpcurl/bin/grpcurl");
     let grpcurl =
         |line: &str| programs::outcome(host.command(&program).current_dir(dir.path()).args(words(line)));

@@ -185,6 +185,7 @@ async fn write_until_killed(dir: &std::path::Path) {
     let first = records.table("n").scan::<u64>().await.unwrap().len() as u64;
     for n in first.. {
         records.table("n").put(&n.to_string(), &n, Durability::Synced).await.unwrap();
-        writeln!(notes, "{n}").unwrap();
+        // In one write: a kill before the newline would join this number with the next round's first.
+        notes.write_all(format!("{n}\n").as_bytes()).unwrap();
     }
 }

@@ -168,9 +168,9 @@ fn forward(add: &mut impl FnMut(&'static str, Expressions)) {
     let from_bridge = rule().interface_in(In, Equal, Set::Bridges).interface_in(Out, NotEqual, Set::Bridges);
     add("tasks", from_bridge.protocol(17).port_in(Set::DataPort).drop());
     // Linux 5.10 refuses this route lookup in a forward chain.
-let translated = rule().interface(In, Equal, TASK).tracked(Tracked::New).was_translated();
-add("gone", translated.leads_back(Destination, true).mark(ITSELF));
-add("tasks", rule().interface(In, Equal, TASK).marked(ITSELF, MARK_MASK).accept());
+    let translated = rule().interface(In, Equal, TASK).tracked(Tracked::New).was_translated();
+    add("gone", translated.leads_back(Destination, true).mark(ITSELF));
+    add("tasks", rule().interface(In, Equal, TASK).marked(ITSELF, MARK_MASK).accept());
     for family in Family::BOTH {
         let closed = of(family, Set::Closed4, Set::Closed6);
         let pairs = of(family, Set::Pairs4, Set::Pairs6);

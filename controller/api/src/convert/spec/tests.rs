@@ -116,7 +116,7 @@ prop_compose! {
             let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
             ServiceSpec {affinity: Default::default(),compose: None,run_timeout_seconds: None,
                 autoscale: format!("max={replicas},cpu=70%").parse().ok(),
-follow: None,
+                follow: None,
                 canary: max_concurrent.to_string().parse().ok(),
                 docker_spec: dnsrr.then(|| "{}".into()),
                 name, labels, replicas, container, ports, update, networks, endpoint_mode, mode,
