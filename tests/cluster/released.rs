@@ -42,19 +42,28 @@ const READS: &str = "alert receiver ls, audit ls, cluster info, cluster root, cl
     stack ps shop, stack revisions shop, stack services shop, status, system df, trust ls, user ls, version, \
     volume inspect own, volume ls";
 
-fn add_fields(surface: &mut Surface, command: &str, path: &str, value: &Value) {
-    surface.add(command, format!("{path}."));
+/// Adds the field `name` of the object at `path`, and all below it. Name and type are separate items, as a field may be null.
+fn add_field(surface: &mut Surface, path: &str, name: &str, value: &Value) {
+    surface.add(path, name.to_owned());
     match value {
         Value::Null => {}
-        Value::Bool(_) => surface.add(command, format!("{path}=bool")),
-        Value::Number(_) => surface.add(command, format!("{path}=number")),
-        Value::String(_) => surface.add(command, format!("{path}=string")),
+        Value::Bool(_) => surface.add(path, format!("{name}=bool")),
+        Value::Number(_) => surface.add(path, format!("{name}=number")),
+        Value::String(_) => surface.add(path, format!("{name}=string")),
         Value::Array(items) => {
-            items.iter().for_each(|item| add_fields(surface, command, &format!("{path}[]"), item));
+            items.iter().for_each(|item| add_field(surface, path, &format!("{name}[]"), item));
         }
-        Value::Object(fields) => fields
-            .iter()
-            .for_each(|(name, field)| add_fields(surface, command, &format!("{path}.{name}"), field)),
+        Value::Object(fields) => {
+            for (key, field) in fields {
+                let is_container_id = key.len() == 64;
+                add_field(
+                    surface,
+                    &format!("{path} {name}"),
+                    if is_container_id { "ID" } else { key },
+                    field,
+                );
+            }
+        }
     }
 }
 
@@ -75,7 +84,7 @@ fn released_json_fields_stay() {
             let output = dev.try_ctl(&words(&format!("--output json {command}")));
             let json =
                 serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{command}: {output:?}"));
-            add_fields(&mut surface, command, "", &json);
+            add_field(&mut surface, command, "$", &json);
         }
         let missing = surface.missing("json");
         if missing.is_empty() { Ok(()) } else { Err(missing.join("\n")) }
