@@ -52,7 +52,7 @@ stress: ## Search for new faults: all tests, with new seeds, many rounds and mor
 
 .PHONY: drill
 drill: ## Give random commands among faults, and check that no data is lost (STEPS, SEED, ONLY=move,prune; FROM=COMMIT for its programs); needs root
-	@tests/install test
+	@tests/install $(if $(FROM),upgrade,test)
 	@$(CARGO) build --locked --workspace --bins
 	@$(if $(FROM),tests/upgrade/build $(FROM) >/dev/null && ROADSTEAD_PROGRAMS=$$(tests/upgrade/build $(FROM))) \
 		ROADSTEAD_SEED=$(or $(SEED),$$(shuf -i 2-999999999 -n 1)) ROADSTEAD_DRILL_STEPS=$(or $(STEPS),200) ROADSTEAD_DRILL_ONLY=$(ONLY) \
@@ -171,7 +171,7 @@ platforms: ## Test arm64 and rootless limits in QEMU, the static agent, ctl.exe 
 
 .PHONY: upgrade
 upgrade: ## Upgrade a working cluster from the programs of an earlier commit (FROM); needs root
-	@tests/install test
+	@tests/install upgrade
 	@tests/upgrade/run $(FROM)
 
 .PHONY: fuzz
