@@ -95,35 +95,35 @@ prop_compose! {
 }
 
 prop_compose! {
-        fn spec()(
-            name in ".{0,12}",
-            labels in btree_map(".{0,6}", ".{0,6}", 0..4),
-            replicas: u32,
-            container in container(),
-            ports in vec(port(), 0..4),
-            networks in vec((".{0,6}", vec(".{0,6}", 0..3)), 0..3),
-            (update, rollback) in (update_policy(), update_policy()),
-            (restart, placement) in (restart_policy(), placement()),
-            mode in prop_oneof![
-                Just(Mode::Replicated), Just(Mode::Global), Just(Mode::ReplicatedJob), Just(Mode::GlobalJob)
-            ],
-            (max_concurrent, force, dnsrr) in any::<(u32, u64, bool)>(),
-        ) -> ServiceSpec {
-            let options = Options::default();
-            let networks =
-                networks.into_iter().map(|(network, aliases)| ServiceNetwork {addresses: Vec::new(), network, aliases }).collect();
-            let schedule = (force % 2 == 0).then(|| Schedule { cron: force.to_string(), ..Schedule::default() });
-            let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
-            ServiceSpec {affinity: Default::default(),compose: None,run_timeout_seconds: None,
-                autoscale: format!("max={replicas},cpu=70%").parse().ok(),
-                follow: None,
-                canary: max_concurrent.to_string().parse().ok(),
-                docker_spec: dnsrr.then(|| "{}".into()),
-                name, labels, replicas, container, ports, update, networks, endpoint_mode, mode,
-                max_concurrent, options, force, rollback, restart, placement, schedule, routes: Vec::new(),
-            }
+    fn spec()(
+        name in ".{0,12}",
+        labels in btree_map(".{0,6}", ".{0,6}", 0..4),
+        replicas: u32,
+        container in container(),
+        ports in vec(port(), 0..4),
+        networks in vec((".{0,6}", vec(".{0,6}", 0..3)), 0..3),
+        (update, rollback) in (update_policy(), update_policy()),
+        (restart, placement) in (restart_policy(), placement()),
+        mode in prop_oneof![
+            Just(Mode::Replicated), Just(Mode::Global), Just(Mode::ReplicatedJob), Just(Mode::GlobalJob)
+        ],
+        (max_concurrent, force, dnsrr) in any::<(u32, u64, bool)>(),
+    ) -> ServiceSpec {
+        let options = Options::default();
+        let networks =
+            networks.into_iter().map(|(network, aliases)| ServiceNetwork {addresses: Vec::new(), network, aliases }).collect();
+        let schedule = (force % 2 == 0).then(|| Schedule { cron: force.to_string(), ..Schedule::default() });
+        let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
+        ServiceSpec {affinity: Default::default(),compose: None,run_timeout_seconds: None,
+            autoscale: format!("max={replicas},cpu=70%").parse().ok(),
+            follow: None,
+            canary: max_concurrent.to_string().parse().ok(),
+            docker_spec: dnsrr.then(|| "{}".into()),
+            name, labels, replicas, container, ports, update, networks, endpoint_mode, mode,
+            max_concurrent, options, force, rollback, restart, placement, schedule, routes: Vec::new(),
         }
     }
+}
 
 proptest! {
     #[test]
