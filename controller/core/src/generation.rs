@@ -24,9 +24,12 @@ pub const COMPOSE: u32 = 14;
 /// The first generation that knows how nodes reach each other: see [`crate::network::underlay`].
 pub const UNDERLAY: u32 = 15;
 
+/// The first generation with users of stacks, single sign-on, and receivers of alerts for some stacks or by mail.
+pub const TEAMS: u32 = 16;
+
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command in `command/generation.rs`.
-pub const GENERATION: u32 = 15;
+pub const GENERATION: u32 = 16;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
