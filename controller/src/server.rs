@@ -6,11 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use controller_access::authorize::AccessLayer;
 use controller_access::caller::CallerLayer;
 use controller_access::dashboard::LoginApi;
-use controller_access::forward::ForwardLayer;
-use controller_access::lead::LeadLayer;
 use controller_base::closing::{Closing, GRACE};
 use controller_base::ids::SharedIds;
 use controller_base::systemd;
@@ -227,9 +224,7 @@ pub async fn serve(
     let dashboard = Box::pin(controller_access::dashboard::run(dashboard, logins, routes.clone()));
     let server = Server::builder()
         .layer(CallerLayer)
-        .layer(AccessLayer(access.store.clone()))
-        .layer(ForwardLayer(access.clone()))
-        .layer(LeadLayer(access.clone()))
+.layer(controller_access::layers(&access))
         .max_concurrent_streams(MAX_STREAMS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))

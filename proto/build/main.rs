@@ -19,7 +19,9 @@ const ORDERED: &[&str] = &[
     "RegistrySettings",
     "Route",
     "Routing",
+    "Tenancy",
     "TrustPolicy",
+    "TrustedClaims",
     "VolumeAssignment",
     "VolumeAssignments",
     "VolumeReport",
@@ -36,8 +38,11 @@ const SECRET: &[&str] = &[
     "ExternalAccountBinding",
     "FileValue",
     "GetKeysResponse",
+    "LogInRequest",
+    "LogInResponse",
     "LookupRequest",
     "RegistryAuth",
+    "SetIssuerRequest",
     "SetReceiverRequest",
 ];
 /// Bulk data, which is decoded without a copy.

@@ -49,8 +49,11 @@ pub mod v1 {
         DeleteManifestRequest.repository,
         ExternalAccountBinding.key_id,
         GetKeysResponse.incarnation,
+        LogInRequest.user,
+        LogInResponse.user,
         LookupRequest.repository,
         RegistryAuth.registry,
+        SetIssuerRequest.issuer,
         SetReceiverRequest.receiver
     );
 

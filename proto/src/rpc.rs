@@ -4,6 +4,7 @@
 
 mod client;
 mod codec;
+pub mod frames;
 mod server;
 
 pub use self::client::{Call, Client, Transport};

@@ -4,6 +4,7 @@
 //! relies on: it has its own cache, and gives no image a name.
 
 use buildkit::control::SolveRequest;
+use container_spec::{image, pattern};
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
@@ -15,13 +16,26 @@ pub(crate) struct Operator {
     id: String,
     /// An administrator has allowed the user the host's network.
     has_host_network: bool,
+    /// Patterns of the node's images that the user may name. `None`: all.
+    images: Option<String>,
 }
 
 impl Operator {
     /// The user that a controller names with a call. Administrators and the host's own users have no such header.
     pub(crate) fn of(metadata: &MetadataMap) -> Option<Self> {
         let id = String::from_utf8_lossy(metadata.get(buildkit::OPERATOR)?.as_bytes()).into_owned();
-        Some(Self { id, has_host_network: metadata.contains_key(buildkit::OPERATOR_HOST_NETWORK) })
+        let images = metadata.get(buildkit::OPERATOR_IMAGES).map(|list| list.to_str().unwrap_or_default().to_owned());
+        Some(Self { id, images, has_host_network: metadata.contains_key(buildkit::OPERATOR_HOST_NETWORK) })
+    }
+
+    /// Whether the node's own copy of an image will do. Otherwise its registry has to give it to this user: the node may
+    /// have it for another team.
+    pub(crate) fn may_use_local(&self, reference: &str) -> bool {
+        let (name, _, digest) = image::split(reference);
+        self.images.as_ref().is_none_or(|patterns| match digest {
+            Some(digest) => image::is_digest(digest),
+            None => patterns.split(',').any(|allowed| pattern::matches(allowed, image::familiar(name))),
+        })
     }
 
     /// Refuses what a request may not ask for, and removes what it can do without.
@@ -64,7 +78,7 @@ impl Operator {
             return Ok(());
         }
         Err(Status::permission_denied(format!(
-            "{what} uses the node's own network; an administrator can allow that:  ctl user allow NAME network=host"
+            "{what} uses the node's own network; an administrator can allow that:  ctl user allow NAME --add network=host"
         )))
     }
 }
@@ -96,7 +110,7 @@ mod tests {
 
     #[test]
     fn an_operator_gets_no_host_access_and_no_names() {
-        let mut dora = Operator { id: "dora".to_owned(), has_host_network: false };
+        let mut dora = Operator { id: "dora".to_owned(), has_host_network: false, images: None };
         for mut refused in [
             request("force-network-mode=host", None, ""),
             request("force-network-mode=backend", None, ""),

@@ -1,19 +1,21 @@
 //! The Users service: people, their certificates, and what they did.
 
-use std::collections::BTreeSet;
+mod can;
+
 use std::time::{Duration, SystemTime};
 
+use controller_api::convert::user::{from_wire, to_wire};
 use controller_api::error::ApiError;
-use controller_api::{convert, host_access};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::{PeerName, Role, VerifiedRequest};
-use controller_core::{ADMIN, Command, SpecError, State, User, UserId, UserRole};
+use controller_core::object::registry::{self, Access};
+use controller_core::{ADMIN, Command, State, User, UserId, UserRole};
 use proto::v1::users_server::Users;
 use proto::{Reply, v1};
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
-use crate::Context;
+use crate::{Context, audit};
 
 /// Life of a certificate when nobody says, and the longest, in days.
 const DAYS: u32 = 90;
@@ -30,9 +32,11 @@ impl Users for Context {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let state = self.store.state();
-        let user = from_wire(&state, request.user, self.ids.user())?;
+        let wanted = request.user.ok_or(ApiError::Protocol("user: must be given"))?;
+        let new = User::new(self.ids.user(), &wanted.name, UserRole::Viewer, clock());
+        let user = from_wire(&state, wanted, new)?;
         // Before the user is made, so that a refused request leaves none behind.
-        let chain_der = match request.csr_der.is_empty() && !user.nodes.is_empty() {
+        let chain_der = match request.csr_der.is_empty() {
             true => Vec::new(),
             false => certify(self, &user.id, &request.csr_der, request.days)?,
         };
@@ -45,18 +49,30 @@ impl Users for Context {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let state = self.store.state();
-        let mut user = from_wire(&state, request.user, self.ids.user())?;
-        let chain_der = match request.csr_der.is_empty() {
-            true => {
-                let known = state.user_by_name(&user.name).map(|known| known.id);
-                user.id = known.ok_or_else(|| ApiError::unknown(&state, "user", &user.name))?;
-                Vec::new()
-            }
-            false => certify(self, &user.id, &request.csr_der, request.days)?,
-        };
+        let wanted = request.user.ok_or(ApiError::Protocol("user: must be given"))?;
+        let old = state.user_by_name(&wanted.name).ok_or_else(|| ApiError::unknown(&state, "user", &wanted.name))?;
+        if request.expected.is_some_and(|expected| expected != to_wire(&state, old)) {
+            return Err(Status::aborted(format!("user {} was changed meanwhile", old.name)));
+        }
+        let mut user = from_wire(&state, wanted, User::clone(old))?;
+        let mut chain_der = Vec::new();
+        if !request.csr_der.is_empty() {
+            user.id = self.ids.user();
+            chain_der = certify(self, &user.id, &request.csr_der, request.days)?;
+        }
+        limit_person(&state, old, &mut user)?;
         let command = Command::UpdateUser { user: user.clone() };
+        controller_core::try_apply(&mut state.clone(), &command).map_err(ApiError::from)?;
+        // First, so that no failure leaves a demoted user with them.
+        let revoked_tokens = excessive_tokens(&state, old, user.role);
+        for name in &revoked_tokens {
+            let change = Box::new(registry::Change::RevokeToken(name.clone()));
+            self.store.propose_as(&caller, Command::ChangeRegistry { change, at: clock() }).await.map_err(ApiError::from)?;
+        }
         self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
-        Ok(Response::new(v1::UpdateUserResponse { user: Some(to_wire(&state, &user)), chain_der }))
+        let state = self.store.state();
+        let user = Some(to_wire(&state, state.user(&user.id).map_or(&user, AsRef::as_ref)));
+        Ok(Response::new(v1::UpdateUserResponse { user, chain_der, revoked_tokens }))
     }
 
     async fn remove_user(&self, request: Request<v1::RemoveUserRequest>) -> Reply<v1::RemoveUserResponse> {
@@ -76,32 +92,19 @@ impl Users for Context {
     async fn renew_user(&self, request: Request<v1::RenewUserRequest>) -> Reply<v1::RenewUserResponse> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
+        if caller.session().is_some() {
+            return Err(Status::permission_denied("a login cannot be renewed; log in again: ctl context login"));
+        }
         let id = Some(caller.id()).filter(|user| *user != ADMIN).and_then(|user| user.parse().ok());
         let why = "the built-in admin certificate cannot be renewed this way: the controllers renew it in their data directory";
         let id = id.ok_or_else(|| ApiError::Denied(why.to_owned()))?;
         let chain_der = certify(self, &id, &request.csr_der, request.days)?;
+        audit::done(self, caller.id(), "renew", "own certificate").await?;
         Ok(Response::new(v1::RenewUserResponse { chain_der }))
     }
 
     async fn check_user(&self, request: Request<v1::CheckUserRequest>) -> Reply<v1::CheckUserResponse> {
-        let v1::CheckUserRequest { user, service } = request.into_inner();
-        let state = self.store.state();
-        let user = state.user_by_name(&user).ok_or_else(|| ApiError::unknown(&state, "user", &user))?;
-        let mut reasons = Vec::new();
-        if user.role < UserRole::Operator {
-            reasons.push(format!("the role {} is read-only", user.role));
-        }
-        if !user.may_change(&service) {
-            reasons.push(format!("only services {} may be changed", user.services.join(", ")));
-        }
-        let known = state.service_by_name(&service);
-        let spec = known.and_then(|known| convert::service(&state, known, clock()).spec);
-        let constraint = spec.as_ref().and_then(|spec| host_access::missing_constraint(spec, user));
-        reasons.extend(constraint.map(|constraint| format!("it lacks the constraint {constraint}")));
-        let refused = spec.map(|spec| host_access::refused(&spec, user)).unwrap_or_default();
-        reasons
-            .extend(refused.into_iter().map(|one| format!("its containers use {one}, which is not allowed")));
-        Ok(Response::new(v1::CheckUserResponse { reasons }))
+        Ok(Response::new(can::explain(&self.store.state(), request.get_ref())?))
     }
 
     async fn list_audit(&self, request: Request<v1::ListAuditRequest>) -> Reply<v1::ListAuditResponse> {
@@ -127,60 +130,43 @@ impl Users for Context {
     }
 }
 
-fn certify(context: &Context, id: &UserId, csr: &[u8], days: u32) -> Result<Vec<Vec<u8>>, ApiError> {
-    if csr.len() > MAX_REQUEST {
-        return Err(ApiError::Protocol("csr_der: must be at most 16 KiB"));
+/// A person's rights are those of their groups. Only their role can be set, as a limit that later logins keep.
+fn limit_person(state: &State, old: &User, new: &mut User) -> Result<(), ApiError> {
+    let is_only_role = User { role: old.role, ..new.clone() } == *old;
+    let Some(person) = &mut new.person else { return Ok(()) };
+    let groups = state.groups_of(person);
+    let highest = groups.iter().map(|group| group.role).max().unwrap_or_default();
+    if !is_only_role || new.role > highest {
+        let names = Vec::from_iter(groups.iter().map(|group| group.name.as_str())).join(", ");
+        return Err(ApiError::Precondition(format!("user {} logs in with {} and has the rights of {names}; change those instead", old.name, person.issuer)));
     }
+    person.max_role = if new.role == highest { UserRole::Admin } else { new.role };
+    Ok(())
+}
+
+/// The names of the registry tokens that a demotion revokes. Those of logins follow their user's role by themselves.
+fn excessive_tokens(state: &State, old: &User, role: UserRole) -> Vec<String> {
+    let most = if role == UserRole::Viewer { Access::Pull } else { Access::Push };
+    let own = state.registry().tokens.values().filter(|token| token.user == old.id.as_str() && token.session.is_none());
+    own.filter(|token| role < old.role && token.access > most).map(|token| token.name.clone()).collect()
+}
+
+fn certify(context: &Context, id: &UserId, csr: &[u8], days: u32) -> Result<Vec<Vec<u8>>, ApiError> {
     let days = match days {
         0 => DAYS,
         1..=MAX_DAYS => days,
         _ => return Err(ApiError::Protocol("days: must be at most 365")),
     };
-    let name = PeerName::new(context.ca.cluster_id(), Role::User, id.as_str());
-    let life = Duration::from_secs(u64::from(days) * 24 * 3600);
+    issue(context, id.as_str(), csr, Duration::from_secs(u64::from(days) * 24 * 3600))
+}
+
+/// A user's certificate, followed by the roots to trust.
+pub(crate) fn issue(context: &Context, principal: &str, csr: &[u8], life: Duration) -> Result<Vec<Vec<u8>>, ApiError> {
+    if csr.len() > MAX_REQUEST {
+        return Err(ApiError::Protocol("csr_der: must be at most 16 KiB"));
+    }
+    let name = PeerName::new(context.ca.cluster_id(), Role::User, principal);
     context.ca.follow(|| context.store.state())?;
     let issued = context.ca.issue_for(&name, VerifiedRequest::from_der(csr)?, SystemTime::now(), life)?;
-    // Behind it the roots to trust. What leads from one to the other is of use to those who are called, too.
-    let roots = context.ca.trusted();
-    Ok(issued.chain.iter().take(1).chain(&roots).map(|der| der.to_vec()).collect())
-}
-
-/// The rest is judged by the core.
-fn from_wire(state: &State, user: Option<v1::User>, id: UserId) -> Result<User, ApiError> {
-    let user = user.ok_or(ApiError::Protocol("user: must be given"))?;
-    let role: Result<UserRole, _> = user.role.parse();
-    let role = role.map_err(|error| SpecError { field: "role".to_owned(), rule: error.to_string() })?;
-    let v1::User { name, services, allowed, nodes, .. } = user;
-    let nodes: BTreeSet<String> = nodes.iter().map(|node| node_id(state, node)).collect::<Result<_, _>>()?;
-    Ok(User { id, name, role, services, allowed, nodes: nodes.into_iter().collect(), created_at: clock() })
-}
-
-/// Ids come before names: a node can name itself after the id of another.
-fn node_id(state: &State, text: &str) -> Result<String, ApiError> {
-    if text == User::ALL_NODES {
-        return Ok(text.to_owned());
-    }
-    let node = text.parse().ok().and_then(|id| state.node(&id)).or_else(|| state.node_by_name(text));
-    node.map(|node| node.id.to_string()).ok_or_else(|| ApiError::unknown(state, "node", text))
-}
-
-/// A name that [`node_id`] resolves to the same node. `None` for a removed node.
-fn node_name(state: &State, id: &str) -> Option<String> {
-    if id == User::ALL_NODES {
-        return Some(id.to_owned());
-    }
-    let name = &state.node(&id.parse().ok()?)?.name;
-    Some(if node_id(state, name).is_ok_and(|found| found == id) { name.clone() } else { id.to_owned() })
-}
-
-fn to_wire(state: &State, user: &User) -> v1::User {
-    v1::User {
-        id: user.id.to_string(),
-        name: user.name.clone(),
-        role: user.role.to_string(),
-        services: user.services.clone(),
-        allowed: user.allowed.clone(),
-        nodes: user.nodes.iter().filter_map(|id| node_name(state, id)).collect(),
-        created_at_ms: user.created_at.0,
-    }
+    Ok(issued.chain.iter().take(1).chain(&context.ca.trusted()).map(|der| der.to_vec()).collect())
 }

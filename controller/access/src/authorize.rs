@@ -5,27 +5,25 @@
 //! node still belongs to the cluster is a question to the State, and asked by
 //! the services that serve nodes.
 
-mod grant;
-
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context as TaskContext, Poll};
 use std::time::SystemTime;
 
-use controller_api::error::ApiError;
+use controller_api::error::{AUDITED, ApiError};
 use controller_base::caller::Caller;
-use controller_base::clock::clock;
 use controller_base::telemetry;
 use controller_ca::tls::Peer;
 use controller_ca::{PeerName, Role, fingerprint};
-use controller_consensus::store::{ProposeError, Store};
-use controller_core::{ADMIN, Command, State, UserRole};
+use controller_core::{ADMIN, State, UserRole};
+use futures::future::BoxFuture;
 use proto::rules::{self, Callers, Daemon, Rpc};
-use tonic::Status;
 use tonic::body::Body;
+use tonic::{Code, Status};
 use tower::{Layer, Service};
 use tracing::{Instrument as _, Span};
 
-use super::forward;
+use crate::audit::{self, acts_on_a_node};
+use crate::revoke::{self, Rights};
+use crate::{Context, forward, grant, scope};
 
 /// Authorises one call. If it counts as a user's, returns that user.
 fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Result<Option<Caller>, Status> {
@@ -45,6 +43,9 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
     };
     let name = &verified.name;
     let has_expired = verified.not_after <= now;
+    if (has_expired || verified.late) && name.role == Role::User && Caller::new(&name.id).session().is_some() {
+ return Err(revoke::session_ended());
+}
     if has_expired && !may_use_expired(rpc, name, state) {
         return Err(Status::unauthenticated(
             "the client certificate of this connection has expired; connect again with a renewed one",
@@ -68,8 +69,9 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
         }
         _ => return Err(Status::permission_denied(format!("{} {} may not call {path}", name.role, name.id))),
     };
-    check_user(&user, rpc, state)?;
-    Ok(Some(Caller::new(&user)))
+    let caller = Caller::new(&user);
+    check_user(&caller, rpc, state)?;
+    Ok(Some(caller))
 }
 
 /// A node whose certificate expired while it was away can renew it, unless another host is up under its ID.
@@ -92,32 +94,26 @@ fn may_use_retired_root(rpc: &Rpc, name: &PeerName, state: &State) -> bool {
         }
 }
 
-/// Whether a call does more on a node than read. No Raft command records it, so it gets an audit entry of its own.
-fn acts_on_a_node(rpc: &Rpc) -> bool {
-    rpc.is_forwarded_to_node() && !rpc.is_read_only()
-}
-
-/// Refuses a user who was removed, or whose role or list of services does not allow the call.
-fn check_user(id: &str, rpc: &Rpc, state: &State) -> Result<(), Status> {
-    if id == ADMIN {
+/// Refuses a user who was removed, or who may make the call for no object at all.
+fn check_user(caller: &Caller, rpc: &Rpc, state: &State) -> Result<(), Status> {
+    if caller.id() == ADMIN {
         return Ok(());
     }
-    let Some(user) = id.parse().ok().and_then(|id| state.user(&id)) else {
-        return Err(Status::unauthenticated(
-            "the user of this certificate was removed or has new keys; ask an administrator for a new bundle",
-        ));
-    };
+    let user = revoke::current(state, caller)?;
+    if user.stacks.is_some() && !scope::covers(rpc) {
+        let why = format!("{} concerns the whole cluster or node, and user {} has only some stacks; ask an administrator", in_words(rpc), user.name);
+        return Err(Status::permission_denied(why));
+    }
     let needed = match rpc.role {
         Some(rules::Role::Viewer) => UserRole::Viewer,
         Some(rules::Role::Operator) => UserRole::Operator,
+        // Its guard keeps the call to the user's own data.
+        _ if user.stacks.is_some() => UserRole::Operator,
         _ => UserRole::Admin,
     };
     if user.role < needed {
-        let method = rpc.method().to_owned();
-        let role = user.role;
-        return Err(ApiError::RoleTooLow { method, needed, user: user.name.clone(), role }.into());
+        return Err(ApiError::RoleTooLow { method: in_words(rpc), needed, user: user.name.clone(), role: user.role }.into());
     }
-    // Which service a container belongs to, only its node knows.
     if !user.services.is_empty() && acts_on_a_node(rpc) {
         let why = format!("user {} may only change services {}", user.name, user.services.join(", "));
         return Err(Status::permission_denied(why));
@@ -125,16 +121,34 @@ fn check_user(id: &str, rpc: &Rpc, state: &State) -> Result<(), Status> {
     Ok(())
 }
 
-/// Authorises the calls of a server, and puts each call into a span of its own
+/// What a call does, for a person who has never seen the API.
+fn in_words(rpc: &Rpc) -> String {
+    let special = match (rpc.service(), rpc.method()) {
+        (forward::BUILDS, "Solve" | "Session" | "Status") => "building",
+        (forward::BUILDS, _) => "managing a node's builder",
+        ("roadstead.v1.Exec", _) => "running a command in a container",
+        (_, "PlanStack" | "ChangeStack") => "changing a stack",
+        (_, "GetFile") => "inspecting a secret or config",
+        (_, "CreateFile" | "UpdateFile" | "RemoveFile") => "changing a secret or config",
+        (_, "Dial") => "forwarding a port",
+        (_, method) => {
+            let spaced = method.chars().flat_map(|letter| [letter.is_uppercase().then_some(' '), Some(letter)]).flatten();
+            return format!("\"{}\"", String::from_iter(spaced).trim().to_lowercase());
+        }
+    };
+    special.to_owned()
+}
+
+/// Authorises the calls of a server for as long as they are open, audits their refusals, and puts each call into a span
 /// whose parent is the caller's.
 #[derive(Clone, Debug)]
-pub struct AccessLayer(pub Store);
+pub struct AccessLayer(pub Context);
 
 impl<S> Layer<S> for AccessLayer {
     type Service = Access<S>;
 
     fn layer(&self, inner: S) -> Access<S> {
-        Access { inner, store: self.0.clone() }
+        Access { inner, context: self.0.clone() }
     }
 }
 
@@ -142,10 +156,8 @@ impl<S> Layer<S> for AccessLayer {
 #[derive(Clone, Debug)]
 pub struct Access<S> {
     inner: S,
-    store: Store,
+    context: Context,
 }
-
-type Answer<E> = Pin<Box<dyn Future<Output = Result<http::Response<Body>, E>> + Send>>;
 
 impl<S> Service<http::Request<Body>> for Access<S>
 where
@@ -155,66 +167,89 @@ where
 {
     type Response = http::Response<Body>;
     type Error = S::Error;
-    type Future = Answer<S::Error>;
+    type Future = BoxFuture<'static, Result<http::Response<Body>, S::Error>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+    fn poll_ready(&mut self, context: &mut TaskContext<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let context = self.context.clone();
+        let state = context.store.state();
         let path = request.uri().path();
+        let rpc = Rpc::find(path);
         let peer = request.extensions().get::<Peer>();
-        let user = match check(path, peer, &self.store.state(), SystemTime::now()) {
-            Ok(user) => user,
+        let name = peer.and_then(|peer| Some(peer.verified.as_ref()?.name.clone()));
+        let caller = match check(path, peer, &state, SystemTime::now()) {
+            Ok(caller) => caller,
             Err(status) => {
-                let who = peer.and_then(|peer| peer.verified.as_ref()).map(|peer| peer.name.to_string());
+                let who = name.as_ref().map(ToString::to_string);
                 // Every `docker info` on such a node asks.
                 if grant::is_missing(&status) {
                     tracing::debug!(path, who, "refused a call of a node without a grant");
                 } else {
                     tracing::warn!(path, who, why = status.message(), "refused a call");
                 }
-                return Box::pin(std::future::ready(Ok(status.into_http())));
+                let caller = name.and_then(|name| as_user(&name, &state));
+                return Box::pin(async move { Ok(finish(&context, caller.zip(rpc), status.into_http()).await) });
             }
         };
-        let note = audit_entry(user.as_ref().map(Caller::id), &request);
-        let store = self.store.clone();
         let span = telemetry::rpc_span(path);
         telemetry::continue_trace(&span, request.headers());
-        if let Some(user) = user {
-            request.extensions_mut().insert(user);
+        let node = name.filter(|name| name.role == Role::Node).map(|name| name.id);
+        let rights = caller.clone().filter(|caller| caller.id() != ADMIN || node.is_some()).map(|caller| Rights {
+            store: context.store.clone(),
+            user: caller.user(&state).cloned(),
+            caller,
+            node,
+            is_read_only: rpc.is_some_and(Rpc::is_read_only),
+        });
+        if let Some(caller) = &caller {
+            request.extensions_mut().insert(caller.clone());
+        }
+        if let Some(rights) = &rights {
+            request.extensions_mut().insert(rights.clone());
+            request = request.map(|body| rights.clone().limit_request(body));
         }
         let call = span.in_scope(|| self.inner.call(request));
         let answer = async move {
-            // A call that cannot be audited is not made.
-            if let Some(note) = note {
-                tracing::info!(?note, "a user is changing something on a node");
-                match store.propose(note).await {
-                    // Only the leader can write the audit log. A follower has the log line above.
-                    Ok(_) | Err(ProposeError::NotLeader { .. }) => {}
-                    Err(error) => return Ok(Status::from(ApiError::from(error)).into_http()),
-                }
-            }
-            let answer = call.await?;
-            // An answer that is nothing but an error has its status among the headers.
-            if let Some(status) = Status::from_header_map(answer.headers()) {
-                telemetry::record_status(&Span::current(), &status);
-            }
-            Ok(answer)
+            let answer = match rights {
+                None => call.await?,
+                // A change of the cluster is checked again when it is applied, and may itself be what ends the rights.
+                Some(rights) if rpc.is_some_and(|rpc| rpc.consistency == rules::Consistency::Leader) => call.await?.map(|body| rights.limit_response(body)),
+                Some(rights) => tokio::select! {
+                    answer = call => answer?.map(|body| rights.limit_response(body)),
+                    status = rights.clone().lost() => status.into_http(),
+                },
+            };
+            Ok(finish(&context, caller.zip(rpc), answer).await)
         };
         Box::pin(answer.instrument(span))
     }
 }
 
-/// The audit entry for a user's call that acts on a node.
-fn audit_entry(user: Option<&str>, request: &http::Request<Body>) -> Option<Command> {
-    let rpc = Rpc::find(request.uri().path()).filter(|rpc| acts_on_a_node(rpc))?;
-    let user = user?.to_owned();
-    let node = request.headers().get(forward::NODE).and_then(|node| node.to_str().ok()).unwrap_or_default();
-    let service = rpc.service().rsplit('.').next()?;
-    let action = format!("{service}.{}", rpc.method());
-    let object = format!("node {node}");
-    Some(Command::Note { user, action, object, at: clock() })
+/// The user that a certificate is of, or that a node's Docker socket acts as.
+fn as_user(name: &PeerName, state: &State) -> Option<Caller> {
+    match name.role {
+        Role::User => Some(Caller::new(&name.id)),
+        Role::Node => Some(Caller::new(&grant::user_of(&name.id, state).ok()?)),
+        Role::Controller => None,
+    }
+}
+
+/// Records a failure in the span, and the refusal of a user's call in the audit log.
+async fn finish(context: &Context, call: Option<(Caller, &Rpc)>, mut answer: http::Response<Body>) -> http::Response<Body> {
+    // An answer that is nothing but an error has its status among the headers.
+    let Some(status) = Status::from_header_map(answer.headers()) else { return answer };
+    telemetry::record_status(&Span::current(), &status);
+    if let Some((caller, rpc)) = call
+        && matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated)
+        && answer.headers_mut().insert(AUDITED, 1.into()).is_none()
+    {
+        let object = rpc.object.as_str_name().to_lowercase();
+        audit::refused(context, caller.id(), &audit::action(rpc), &object, status.message()).await;
+    }
+    answer
 }
 
 #[cfg(test)]

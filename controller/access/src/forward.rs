@@ -1,10 +1,9 @@
 //! Calls that are meant for one node's agent and come to the controller: they
 //! are passed on as they are, message for message, over the controller's own
 //! connection to that node. Who may send them is decided by [`access`](crate::authorize),
-//! before; what they mean is the agent's business, except for the few in `restricted`.
+//! before; what they mean is the agent's business.
 
 mod build;
-mod restricted;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -22,7 +21,6 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt};
 
-use self::restricted::Restricted;
 use crate::Context;
 
 /// Metadata that names the node: its name, its id, or a unique beginning of the id.
@@ -32,7 +30,7 @@ pub(crate) const NODE: HeaderName = HeaderName::from_static("roadstead-node");
 const CONTAINERS_ONLY: HeaderName = HeaderName::from_static("roadstead-containers-only");
 
 /// The gRPC service of an agent's builder.
-const BUILDS: &str = "moby.buildkit.v1.Control";
+pub(crate) const BUILDS: &str = "moby.buildkit.v1.Control";
 
 /// Forwards the calls that are for a node, and lets the others through.
 #[derive(Clone, Debug)]
@@ -85,20 +83,13 @@ async fn forward(
 ) -> Result<http::Response<Body>, Status> {
     let (mut parts, body) = request.into_parts();
     let caller = Caller::of(&parts.extensions)?;
-    let name = parts.headers.remove(NODE);
-    let name = name.as_ref().and_then(|name| name.to_str().ok()).ok_or_else(|| {
-        Status::invalid_argument(format!("this call needs a node: name it in the metadata {NODE}"))
-    })?;
-    let node = find(&context.store.state(), name)?;
+    let node = target(&context.store.state(), &parts.headers)?;
+    parts.headers.remove(NODE);
     if rpc.service() == BUILDS {
         build::restrict(caller.user(&context.store.state()), &node, &mut parts.headers)?;
     }
     let node = Destination::of(&node);
     let channel = context.nodes.channel(&node).map_err(ApiError::from)?;
-    let restricted = Restricted::of(parts.uri.path(), &caller, &context.store.state());
-    if let Some(call) = restricted {
-        return Ok(call.serve(channel, http::Request::from_parts(parts, body)).await);
-    }
     if is_kept_in_containers(&caller, &context.store.state()) {
         parts.headers.insert(CONTAINERS_ONLY, HeaderValue::from_static("1"));
     }
@@ -121,7 +112,15 @@ async fn forward(
 fn is_kept_in_containers(caller: &Caller, state: &State) -> bool {
     caller
         .user(state)
-        .is_some_and(|user| user.role < UserRole::Admin && !user.allowed.iter().any(|rule| rule == "exec"))
+        .is_some_and(|user| user.role < UserRole::Admin && !user.has_rule("exec"))
+}
+
+/// The node that a call is for.
+pub(crate) fn target(state: &State, headers: &http::HeaderMap) -> Result<Arc<Node>, Status> {
+    let name = headers.get(NODE).and_then(|name| name.to_str().ok()).ok_or_else(|| {
+        Status::invalid_argument(format!("this call needs a node: name it in the metadata {NODE}"))
+    })?;
+    Ok(find(state, name)?)
 }
 
 /// The node with this name, or the only one whose ID begins so.

@@ -13,6 +13,7 @@ mod object;
 mod options;
 mod policy;
 pub mod spec;
+pub mod user;
 mod stack;
 mod state;
 pub mod underlay;

@@ -43,7 +43,7 @@ pub enum ApiError {
     /// The user's role does not allow the call.
     #[error("{method} needs the role {needed}, user {user} is {role}")]
     RoleTooLow {
-        /// The RPC.
+        /// The call, in words.
         method: String,
         /// The lowest role that may call it.
         needed: UserRole,
@@ -126,6 +126,15 @@ impl From<ApiError> for Status {
     }
 }
 
+/// Metadata of a refusal that is in the audit log already.
+pub const AUDITED: &str = "roadstead-audited";
+
+/// Marks a refusal with [`AUDITED`].
+pub fn audited(mut status: Status) -> Status {
+    status.metadata_mut().insert(AUDITED, MetadataValue::from_static("1"));
+    status
+}
+
 fn refused(refusal: &Refusal) -> Status {
     let text = refusal.to_string();
     match refusal {
@@ -154,7 +163,8 @@ fn refused(refusal: &Refusal) -> Status {
         }
         Refusal::Stale { .. } | Refusal::StackBusy { .. } => Status::aborted(text),
         Refusal::NotFound { .. } | Refusal::NoRevision { .. } => Status::not_found(text),
-        Refusal::TokenUnknown | Refusal::NotAllowed { .. } | Refusal::NotAdmitted { .. } => {
+        Refusal::NotAllowed { .. } => audited(Status::permission_denied(text)),
+        Refusal::TokenUnknown | Refusal::NotAdmitted { .. } => {
             Status::permission_denied(text)
         }
         Refusal::PlanOutdated => Status::internal(text),

@@ -1,6 +1,8 @@
 //! Looks up objects by name, by ID, or by the beginning of an ID.
 
-use controller_core::{Network, Node, Service, ServiceId, State};
+use std::sync::Arc;
+
+use controller_core::{File, FileKind, Network, Node, Service, ServiceId, State};
 
 use crate::error::ApiError;
 
@@ -55,4 +57,20 @@ pub fn service_id(state: &State, name: &str) -> Result<ServiceId, ApiError> {
             removed.ok_or(error)
         }
     }
+}
+
+/// A secret or config by name, id or the unique beginning of one.
+pub fn file<'a>(state: &'a State, kind: FileKind, name: &str) -> Result<&'a File, ApiError> {
+    let begins =
+        |file: &&Arc<File>| file.kind == kind && name.len() >= 4 && file.id.as_str().starts_with(name);
+    let by_id = || {
+        let mut found = state.files().filter(begins);
+        found.next().filter(|_| found.next().is_none())
+    };
+    let file = state.file_by_name(kind, name).or_else(by_id);
+    let label = match kind {
+        FileKind::Secret => "secret",
+        FileKind::Config => "config",
+    };
+    file.map(AsRef::as_ref).ok_or_else(|| ApiError::unknown(state, label, name))
 }

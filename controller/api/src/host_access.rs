@@ -8,12 +8,11 @@
 
 use std::collections::BTreeSet;
 
-use container_spec::mount::cluster;
-use container_spec::route::Route;
-use controller_core::object::routing;
+use container_spec::mount::{backing, cluster};
+use controller_core::access::rule::{self, node_labels};
 use controller_core::spec::Constraint;
-use controller_core::{User, UserRole, routes};
-use proto::v1::{self, FileKind, MountKind};
+use controller_core::{User, UserRole};
+use proto::v1::{self, MountKind};
 
 /// Capabilities that every container has anyway, or may have: they reach nothing outside of it.
 const ORDINARY: [&str; 15] = [
@@ -117,11 +116,15 @@ fn of_mount(mount: &v1::Mount) -> Option<String> {
         }
         // The driver mounts what its options say, any directory of the host among it.
         MountKind::Volume if !mount.driver_options.is_empty() => {
-            let device = mount.driver_options.get("device").map_or("", String::as_str);
-            Some(format!("mount={}", clean(device)))
+            Some(of_local_volume(|key| mount.driver_options.get(key)))
         }
         _ => None,
     }
+}
+
+/// The rule for a volume of the driver `local` with these options.
+pub fn of_local_volume<'a>(option: impl Fn(&str) -> Option<&'a String>) -> String {
+    format!("mount={}", clean(backing::source(option)))
 }
 
 /// `/srv/../etc//` as the kernel takes it.
@@ -137,59 +140,9 @@ fn clean(path: &str) -> String {
     if path.starts_with('/') { format!("/{}", parts.join("/")) } else { path.to_owned() }
 }
 
-/// What belongs to other services, for a user who may change some services only: volumes, secrets and configs that are not
-/// called after a service of the user's.
-fn of_others(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String> {
-    if user.services.is_empty() {
-        return BTreeSet::new();
-    }
-    let mounts = spec.options.iter().flat_map(|options| &options.mounts);
-    let volumes = mounts.filter(|mount| mount.kind() == MountKind::Volume && !mount.source.is_empty());
-    let files = spec.container.iter().flat_map(|container| &container.files);
-    let of_backups =
-        volumes.clone().filter_map(|mount| Some(("secret", mount.driver_options.get("backup-secret")?)));
-    let named = volumes.map(|mount| ("volume", &mount.source)).chain(of_backups).chain(files.map(|file| {
-        match file.kind() {
-            FileKind::Secret => ("secret", &file.source),
-            FileKind::Config => ("config", &file.source),
-        }
-    }));
-    named.filter(|(_, name)| !user.may_change(name)).map(|(kind, name)| format!("{kind}={name}")).collect()
-}
-
-/// What routes need a rule for: secrets, configs and services of others, and forward authentication outside the cluster,
-/// which routers ask from the network of their hosts.
-pub(crate) fn of_routes(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String> {
-    let is_foreign = |name: &str| !user.services.is_empty() && !user.may_change(name);
-    let mut needed = BTreeSet::new();
-    for route in spec.routes.iter().filter_map(|route| Route::try_from(route.clone()).ok()) {
-        let files = routes::files(&route).filter(|(_, name)| is_foreign(name));
-        needed.extend(files.map(|(kind, name)| format!("{kind}={name}")));
-        needed.extend(match routing::auth_service(&route) {
-            Some((name, _)) => is_foreign(name).then(|| format!("service={name}")),
-            None => route.options.forward_auth.as_ref().map(|auth| format!("forward-auth={}", auth.url)),
-        });
-    }
-    needed
-}
-
 /// The host access in a specification that this user is not allowed. Administrators are allowed all.
-pub fn refused(spec: &v1::ServiceSpec, user: &User) -> Vec<String> {
-    if user.role >= UserRole::Admin {
-        return Vec::new();
-    }
-    let mut named = of_others(spec, user);
-    named.extend(of_routes(spec, user));
-    let all = asked(spec).into_iter().chain(named);
-    all.filter(|one| !user.allowed.iter().any(|rule| covers(rule, one))).collect()
-}
-
-/// The labels of the nodes to which rules `node-label=KEY=VALUE` restrict a user; none if all nodes may be used.
-pub fn node_labels(user: &User) -> impl Iterator<Item = (&str, &str)> {
-    let rules = user.allowed.iter().filter(|_| user.role < UserRole::Admin);
-    rules
-        .filter_map(|rule| rule.strip_prefix("node-label="))
-        .map(|label| label.split_once('=').unwrap_or((label, "")))
+pub(crate) fn refused(spec: &v1::ServiceSpec, user: &User) -> Vec<String> {
+    asked(spec).into_iter().filter(|one| user.role < UserRole::Admin && rule::find(user, one).is_none()).collect()
 }
 
 /// The constraint that a specification lacks to stay on a user's nodes; of several labels any one will do.
@@ -204,21 +157,10 @@ pub fn missing_constraint(spec: &v1::ServiceSpec, user: &User) -> Option<String>
     (!allowed.is_empty() && !constraints.any(is_allowed)).then(|| allowed.join(" or "))
 }
 
-/// Whether a rule allows something: by its whole name, or by a beginning with a `*`. A directory allows what is below it.
-fn covers(rule: &str, asked: &str) -> bool {
-    match rule.strip_suffix('*') {
-        Some(beginning) => asked.starts_with(beginning),
-        None if rule.starts_with("mount=/") => asked
-            .strip_prefix(rule.trim_end_matches('/'))
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
-        None => asked == rule,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use controller_core::{Timestamp, UserId};
-    use v1::{Confinement, Device, Devices, Isolation, Mount, NamespaceModes, ServiceFile, TaskOptions};
+    use v1::{Confinement, Device, Devices, Isolation, Mount, NamespaceModes, TaskOptions};
 
     use super::*;
 
@@ -227,20 +169,10 @@ mod tests {
         v1::ServiceSpec { options: Some(options), ..v1::ServiceSpec::default() }
     }
 
-    fn user(role: UserRole, services: &[&str], allowed: &[&str]) -> User {
-        let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
+    fn user(role: UserRole, allowed: &[&str]) -> User {
         let id: UserId = "a".repeat(25).parse().unwrap();
-        let name = "dora".to_owned();
-        let created_at = Timestamp::default();
-        User {
-            id,
-            name,
-            role,
-            services: texts(services),
-            allowed: texts(allowed),
-            nodes: Vec::new(),
-            created_at,
-        }
+        let allowed = allowed.iter().map(|rule| (*rule).to_owned()).collect();
+        User { allowed, ..User::new(id, "dora", role, Timestamp::default()) }
     }
 
     fn bind(source: &str) -> Mount {
@@ -261,8 +193,11 @@ mod tests {
             let driver_options = [("backup-to".to_owned(), place.to_owned())].into();
             Mount { driver: driver.to_owned(), driver_options, ..Mount::default() }
         };
+        let mut overlay = volume.clone();
+        overlay.driver_options.insert("type".into(), "overlay".into());
         let container = "container:db".to_owned();
         let table = [
+(spec(Isolation::default(), vec![overlay]), "mount=/"),
             (spec(Isolation::default(), vec![bind("/srv/../etc/")]), "mount=/etc"),
             (
                 spec(Isolation::default(), vec![bind("/run/roadstead/docker.sock")]),
@@ -313,9 +248,9 @@ mod tests {
         ];
         for (spec, expected) in table {
             assert_eq!(asked(&spec).into_iter().collect::<Vec<_>>(), [expected]);
-            assert_eq!(refused(&spec, &user(UserRole::Operator, &[], &[])), [expected]);
-            assert_eq!(refused(&spec, &user(UserRole::Operator, &[], &[expected])), Vec::<String>::new());
-            assert_eq!(refused(&spec, &user(UserRole::Admin, &[], &[])), Vec::<String>::new());
+            assert_eq!(refused(&spec, &user(UserRole::Operator, &[])), [expected]);
+            assert_eq!(refused(&spec, &user(UserRole::Operator, &[expected])), Vec::<String>::new());
+            assert_eq!(refused(&spec, &user(UserRole::Admin, &[])), Vec::<String>::new());
         }
         let devices = spec(Isolation { devices: Some(devices), ..Isolation::default() }, vec![]);
         assert_eq!(asked(&devices).len(), 3);
@@ -341,7 +276,7 @@ mod tests {
                 v1::Logging { driver: driver.into(), options: [(option.into(), value.into())].into() };
             let container = Some(v1::ContainerSpec { logging: Some(logging), ..Default::default() });
             let wanted = v1::ServiceSpec { container, ..Default::default() };
-            assert_eq!(refused(&wanted, &user(UserRole::Operator, &[], &[])).join(" "), rules);
+            assert_eq!(refused(&wanted, &user(UserRole::Operator, &[])).join(" "), rules);
         }
     }
 
@@ -368,7 +303,7 @@ mod tests {
     #[test]
     fn a_rule_allows_a_directory_with_what_is_below_it_and_nothing_beside_it() {
         let of = |rule: &str, source: &str| {
-            refused(&spec(Isolation::default(), vec![bind(source)]), &user(UserRole::Operator, &[], &[rule]))
+            refused(&spec(Isolation::default(), vec![bind(source)]), &user(UserRole::Operator, &[rule]))
                 .is_empty()
         };
         assert!(of("mount=/srv", "/srv") && of("mount=/srv/", "/srv/a/b") && of("mount=/srv/a*", "/srv/abc"));
@@ -384,7 +319,7 @@ mod tests {
             let container =
                 v1::ContainerSpec { placement_constraints: vec![constraint.into()], ..Default::default() };
             let spec = v1::ServiceSpec { container: Some(container), ..Default::default() };
-            missing_constraint(&spec, &user(role, &[], rules))
+            missing_constraint(&spec, &user(role, rules))
         };
         let rules = ["node-label=zone=dmz", "privileged", "node-label=team=web"];
         for constraint in ["node.labels.zone==dmz", "node.labels.team == web"] {
@@ -397,32 +332,5 @@ mod tests {
         assert!(missing(UserRole::Operator, &["node-label=zone"], "node.labels.zone==").is_some());
         assert_eq!(missing(UserRole::Operator, &["privileged"], ""), None);
         assert_eq!(missing(UserRole::Admin, &rules, ""), None);
-    }
-
-    #[test]
-    fn a_route_names_only_what_its_user_may_use() {
-        let needs = |options: &str, services: &[&str]| {
-            let route: Route = format!("a.test=80,{options}").parse().unwrap();
-            let wanted = v1::ServiceSpec { routes: vec![route.into()], ..v1::ServiceSpec::default() };
-            refused(&wanted, &user(UserRole::Operator, services, &[])).join(" ")
-        };
-        let foreign = "basic-auth=db-users,maintenance-page=db-page,forward-auth=http://db";
-        assert_eq!(needs(foreign, &["web*"]), "config=db-page secret=db-users service=db");
-        assert_eq!(needs(foreign, &[]), "");
-        assert_eq!(needs("basic-auth=web-users,forward-auth=http://web-auth", &["web*"]), "");
-        assert_eq!(needs("forward-auth=https://auth.test/a", &[]), "forward-auth=https://auth.test/a");
-    }
-
-    #[test]
-    fn who_may_change_some_services_gets_nothing_of_the_others() {
-        let volume = Mount { kind: MountKind::Volume.into(), source: "db-data".into(), ..Mount::default() };
-        let mut wanted = spec(Isolation::default(), vec![volume]);
-        let file = |source: &str| ServiceFile { source: source.to_owned(), ..ServiceFile::default() };
-        let files = vec![file("db-password"), file("web-key")];
-        wanted.container = Some(v1::ContainerSpec { files, ..v1::ContainerSpec::default() });
-        let limited = |allowed| refused(&wanted, &user(UserRole::Operator, &["web*"], allowed));
-        assert_eq!(limited(&[]), ["secret=db-password", "volume=db-data"]);
-        assert_eq!(limited(&["secret=db-password"]), ["volume=db-data"]);
-        assert_eq!(refused(&wanted, &user(UserRole::Operator, &[], &[])), Vec::<String>::new());
     }
 }

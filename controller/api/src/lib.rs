@@ -9,6 +9,7 @@ pub mod find;
 pub mod finding;
 pub mod host_access;
 pub mod redact;
+mod references;
 
 use controller_core::finding::Observed;
 use futures::future::BoxFuture;

@@ -1,28 +1,18 @@
-//! Hides the values of environment variables, and Splunk's token, from a viewer who lacks the rule `env`. Pure.
+//! Hides the values of environment variables and of routes' request headers, and Splunk's token. Pure.
 
-use controller_core::{ContainerSpec, User};
+use controller_core::ContainerSpec;
 use proto::v1;
 use serde_json::Value;
 
-use crate::error::ApiError;
 
 /// Shown in place of a hidden value.
-const HIDDEN: &str = "<hidden>";
+pub const HIDDEN: &str = "<hidden>";
 /// The only log option that is a credential.
 const TOKEN: &str = "splunk-token";
 
-/// The refusal for a user who asks for the logs of somebody else's service.
-pub fn logs_denied(user: &User) -> ApiError {
-    ApiError::Denied(format!(
-        "user {} may read only the logs of services {}",
-        user.name,
-        user.services.join(", ")
-    ))
-}
-
-/// Hides the values in the services of a stack.
-pub fn stack(stack: &mut v1::Stack) {
-    stack.services.iter_mut().for_each(service);
+/// Hides the values that a route adds to requests, which are often credentials.
+pub fn route(route: &mut v1::Route) {
+    route.request_headers.values_mut().filter(|value| !value.is_empty()).for_each(|value| HIDDEN.clone_into(value));
 }
 
 /// Hides the values in a service.
@@ -30,6 +20,7 @@ pub fn service(service: &mut v1::Service) {
     for spec in service.spec.iter_mut().chain(service.previous_spec.as_deref_mut()) {
         spec.container.iter_mut().for_each(container);
         spec.options.iter_mut().for_each(hooks);
+        spec.routes.iter_mut().for_each(route);
         json(&mut spec.docker_spec);
     }
 }
@@ -73,23 +64,35 @@ pub fn log_line(line: &mut v1::LogLine) {
 
 /// A service as Docker's clients send it, or an inspected container. What cannot be parsed is dropped.
 pub fn json(text: &mut String) {
-    *text = serde_json::from_str(text).map_or_else(
-        |_| String::new(),
-        |mut document| {
-            json_value("", &mut document);
-            document.to_string()
-        },
-    );
+    edit_json(text, |key, value| match key {
+        _ if key.eq_ignore_ascii_case("env") => variable(value),
+        TOKEN => HIDDEN.clone_into(value),
+        _ => {}
+    });
 }
 
-fn json_value(key: &str, value: &mut Value) {
-    match value {
-        Value::Object(fields) => fields.iter_mut().for_each(|(key, value)| json_value(key, value)),
-        Value::Array(items) => items.iter_mut().for_each(|item| json_value(key, item)),
-        Value::String(entry) if key.eq_ignore_ascii_case("env") => variable(entry),
-        Value::String(token) if key == TOKEN => HIDDEN.clone_into(token),
-        _ => {}
+/// Hides what the health check of an inspected container has printed.
+pub fn health_output(text: &mut String) {
+    edit_json(text, |key, value| {
+        if key.eq_ignore_ascii_case("output") {
+            HIDDEN.clone_into(value);
+        }
+    });
+}
+
+/// Calls `edit` for each string in a document, with its key.
+fn edit_json(text: &mut String, edit: fn(&str, &mut String)) {
+    fn walk(key: &str, value: &mut Value, edit: fn(&str, &mut String)) {
+        match value {
+            Value::Object(fields) => fields.iter_mut().for_each(|(key, value)| walk(key, value, edit)),
+            Value::Array(items) => items.iter_mut().for_each(|item| walk(key, item, edit)),
+            Value::String(text) => edit(key, text),
+            _ => {}
+        }
     }
+    let Ok(mut document) = serde_json::from_str(text) else { return text.clear() };
+    walk("", &mut document, edit);
+    *text = document.to_string();
 }
 
 /// Keeps the plan of an update from confirming a guess. A value that is still hidden counts as unchanged, and any other

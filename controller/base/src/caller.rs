@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use controller_core::{ADMIN, State, User, UserRole};
+use controller_core::access::{self, Action, Object};
+use controller_core::{ADMIN, State, User};
 use tonic::Status;
 
 /// An authenticated user.
@@ -11,9 +12,9 @@ use tonic::Status;
 pub struct Caller(Arc<str>);
 
 impl Caller {
-    /// The user with this id, which comes from a verified certificate.
-    pub fn new(id: &str) -> Self {
-        Self(id.into())
+    /// The principal comes from a verified certificate or cookie: the user's ID, and after a login `.SESSION`.
+    pub fn new(principal: &str) -> Self {
+        Self(principal.into())
     }
 
     /// The user who sent a request. A request without one is refused, never treated as the controller's own.
@@ -22,20 +23,24 @@ impl Caller {
         caller.ok_or_else(|| Status::unauthenticated("this call needs a user's client certificate"))
     }
 
-    /// The id in the certificate.
+    /// The user's ID.
     pub fn id(&self) -> &str {
-        &self.0
+        self.0.split_once('.').map_or(&self.0, |(id, _)| id)
+    }
+
+    /// The ID of the login session; a bundle has none.
+    pub fn session(&self) -> Option<&str> {
+        self.0.split_once('.').map(|(_, session)| session)
     }
 
     /// The user's role and rules. The built-in `admin` has no record, and no restrictions.
     pub fn user<'s>(&self, state: &'s State) -> Option<&'s User> {
-        self.0.parse().ok().and_then(|id| state.user(&id)).map(AsRef::as_ref)
+        self.id().parse().ok().and_then(|id| state.user(&id)).map(AsRef::as_ref)
     }
 
-    /// Whether the user may read the values of environment variables. A viewer needs the rule `env`.
-    pub fn sees_env(&self, state: &State) -> bool {
-        let may = |user: &User| user.role > UserRole::Viewer || user.allowed.iter().any(|rule| rule == "env");
-        self.id() == ADMIN || self.user(state).is_some_and(may)
+    /// Whether the user may do this. One who was removed since the call began may not.
+    pub fn may(&self, state: &State, action: Action, object: &Object<'_>) -> bool {
+        self.id() == ADMIN || self.user(state).is_some_and(|user| access::may(user, action, object))
     }
 }
 

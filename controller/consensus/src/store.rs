@@ -14,7 +14,8 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::suggest;
 use controller_core::history::{self, Record};
-use controller_core::{Command, Event, Refusal, State};
+use controller_core::object::sign_on;
+use controller_core::{AuditEntry, Command, Event, Refusal, State};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -288,6 +289,17 @@ impl Store {
     pub async fn propose_as(&self, caller: &Caller, command: Command) -> Result<Vec<Event>, ProposeError> {
         let user = caller.id().to_owned();
         self.propose_checked(Command::By { user, command: Box::new(command), at: clock() }).await
+    }
+
+    /// Records what a user did that changes nothing in the State, or was refused before it was proposed. The entry's `user`
+    /// is an ID, and its number is ignored.
+    pub async fn audit(&self, entry: AuditEntry) -> Result<(), ProposeError> {
+        let command = match entry {
+            AuditEntry { user, action, object, at, ref refused, .. } if refused.is_empty() => Command::Note { user, action, object, at },
+            _ if self.state().is_new_refusal(&entry) => Command::ChangeAccess(Box::new(sign_on::Change::Refused(entry))),
+            _ => return Ok(()),
+        };
+        self.propose(command).await.map(drop)
     }
 
     /// Asks the `raft` thread to end.

@@ -13,10 +13,12 @@ mod revision;
 mod service;
 mod stack;
 mod steering;
+mod team;
 
 use crate::command::Command;
 use crate::event::Event;
-use crate::membership::{cluster, node, root, swarm, user};
+use crate::membership::{cluster, node, root, swarm};
+use crate::access::{sign_on, user};
 use crate::network::container;
 use crate::refusal::Refusal;
 use crate::state::{State, audit};
@@ -124,6 +126,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::CreateUser { user } => user::create(state, user),
         Command::UpdateUser { user } => user::update(state, user),
         Command::RemoveUser { name } => user::remove(state, name),
+        Command::ChangeAccess(change) => sign_on::apply(state, change),
         Command::By { user, command, at } => Ok(audited::apply(state, user, command, *at)),
         Command::Note { user, action, object, at } => Ok(audit::note(state, user, action, object, *at)),
         Command::Plan(plan) => plan::apply(state, plan),

@@ -463,6 +463,8 @@ pub enum Command {
         /// The user's name.
         name: String,
     },
+    /// Changes issuers or sessions, or records a refusal.
+    ChangeAccess(Box<crate::object::sign_on::Change>),
     /// Something that a person asked for: refused if that user may not, and noted in the audit log either way.
     By {
         /// The user's id, or `admin`.

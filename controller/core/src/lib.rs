@@ -19,6 +19,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod alerts;
 pub mod apply;
 pub mod assign;
@@ -65,7 +66,7 @@ pub use self::network::ranges::NetworkPools;
 pub use self::object::{
     ADMIN, Action, AttachedContainer, AuditEntry, Availability, Cluster, Controller, DISK_FULL, Dependency,
     Desired, Difference, File, FileVersion, FormerRoot, ImageSource, Login, Network, NetworkAddress, Node,
-    NodeDescription, NodeStatus, Role, Rollout, RoutePorts, STACK_LABEL, Sealed, Service, Stack,
+    NodeDescription, NodeStatus, Quota, Role, Rollout, RoutePorts, STACK_LABEL, Sealed, Service, Stack,
     StackContent, StackNetwork, StackRevision, StackService, StackState, StackStep, Standing, Task, TaskFile,
     TaskSpec, TaskState, Token, UpdateState, UpdateStatus, User, UserRole, Volume, is_of_stack,
 };

@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: nodes, controllers, users, their tokens and the root certificate.
+//! Who belongs to the cluster: nodes, controllers, their tokens and the root certificate.
 
 pub(crate) mod cluster;
 pub(crate) mod controller;
@@ -6,4 +6,3 @@ pub(crate) mod health;
 pub(crate) mod node;
 pub(crate) mod root;
 pub(crate) mod swarm;
-pub(crate) mod user;

@@ -14,6 +14,7 @@ mod node;
 pub mod protection;
 pub mod registry;
 pub mod routing;
+pub mod sign_on;
 mod service;
 pub(crate) mod source;
 mod stack;
@@ -41,5 +42,5 @@ pub use self::stack::{
 pub use self::swarm::{Swarm, SwarmChange, SwarmNetworks, SwarmToken};
 pub use self::task::{Attempts, Desired, RoutePorts, Task, TaskSpec, TaskState};
 pub use self::token::{Role, Token};
-pub use self::user::{ADMIN, RoleError, User, UserRole};
+pub use self::user::{ADMIN, Quota, RoleError, User, UserRole};
 pub use self::volume::Volume;

@@ -178,7 +178,7 @@ pub enum Refusal {
         number: u64,
     },
     /// The user may not do that.
-    #[error("user {user} may not change {object}; `ctl user role` says who may change what")]
+    #[error("user {user} may not change {object}; an administrator can see why with `ctl user can`")]
     NotAllowed {
         /// The user's name.
         user: String,

@@ -81,7 +81,7 @@ impl State {
         let before = self.service_by_name(&spec.name).map_or(&[][..], |service| &service.spec.routes);
         for route in spec.routes.iter().filter(|route| !before.contains(route)) {
             let taken = self.routes().find(|(service, other)| {
-                !user.may_change(&service.spec.name)
+                !user.has_service(&service.spec.name)
                     && (covers(&other.host, &route.host) || covers(&route.host, &other.host))
             });
             if let Some((service, other)) = taken {

@@ -27,6 +27,7 @@ use crate::object::cluster_volume::ClusterVolume;
 use crate::object::protection::Protection;
 use crate::object::registry::Registry;
 use crate::object::routing::Routing;
+use crate::object::sign_on::SignOn;
 use crate::object::source::Followed;
 use crate::object::trust::Trust;
 use crate::object::{
@@ -72,6 +73,7 @@ pub struct State {
     pub(crate) slot_nodes: RedBlackTreeMapSync<(ServiceId, u32), NodeId>,
     pub(crate) files: Table<FileId, File>,
     pub(crate) users: Table<UserId, User>,
+    pub(crate) sign_on: SignOn,
     pub(crate) audit: audit::Audit,
     pub(crate) index: Index,
 }

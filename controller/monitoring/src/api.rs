@@ -8,10 +8,11 @@ pub(crate) mod usage;
 
 use std::collections::BTreeSet;
 
-use controller_api::find;
+use controller_api::{convert, find};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_consensus::store::settled;
+use controller_core::access::{Action, Object};
 use controller_core::health::Replicas;
 use controller_core::{ADMIN, UserRole};
 use controller_overlay::node_health;
@@ -24,23 +25,25 @@ use crate::{Context, status};
 
 #[tonic::async_trait]
 impl ClusterStatus for Context {
-    async fn get_status(&self, _: Request<v1::GetStatusRequest>) -> Reply<v1::GetStatusResponse> {
+    async fn get_status(&self, request: Request<v1::GetStatusRequest>) -> Reply<v1::GetStatusResponse> {
         let state = self.store.state();
+        let caller = Caller::of(request.extensions())?;
+        let visible = || state.services().filter(|service| caller.may(&state, Action::Read, &Object::service(&service.spec)));
         let findings = status::findings(self);
         let of_type = |kind: &'static str| findings.iter().filter(move |finding| finding.object_type == kind);
         let troubled = of_type("service").filter(|finding| finding.severity() > v1::Severity::Info);
         let troubled: BTreeSet<&str> = troubled.map(|finding| finding.object.as_str()).collect();
-        let standing = state.services().filter(|service| !service.spec.mode.is_job());
+        let standing = visible().filter(|service| !service.spec.mode.is_job());
         let replicas: Vec<Replicas<'_>> = standing.map(|service| Replicas::of(&state, service)).collect();
         let is_stale = self.store.status().leader.is_none();
         let controllers = state.controllers().count();
         let reachable = if is_stale { 1 } else { controllers.saturating_sub(of_type("controller").count()) };
-        let services = state.services().count();
+        let healthy = visible().filter(|service| !troubled.contains(service.spec.name.as_str())).count();
         Ok(Response::new(v1::GetStatusResponse {
             now_ms: clock().0,
             controllers: Some(tally(reachable, controllers)),
             nodes: Some(tally(state.nodes().filter(|node| node.is_ready()).count(), state.nodes().count())),
-            services: Some(tally(services.saturating_sub(troubled.len()), services)),
+            services: Some(tally(healthy, visible().count())),
             tasks: Some(tally(
                 replicas.iter().map(Replicas::running).sum(),
                 replicas.iter().map(Replicas::wanted).sum(),
@@ -70,15 +73,8 @@ impl ClusterStatus for Context {
     async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Reply<v1::GetCallerResponse> {
         let caller = Caller::of(request.extensions())?;
         let state = self.store.state();
-        let known = caller.user(&state);
-        let user = v1::User {
-            id: caller.id().to_owned(),
-            name: known.map_or(ADMIN, |user| &user.name).to_owned(),
-            role: known.map_or(UserRole::Admin, |user| user.role).to_string(),
-            services: known.map(|user| user.services.clone()).unwrap_or_default(),
-            allowed: known.map(|user| user.allowed.clone()).unwrap_or_default(),
-            ..v1::User::default()
-        };
+        let built_in = v1::User { id: ADMIN.to_owned(), name: ADMIN.to_owned(), role: UserRole::Admin.to_string(), tenancy: Some(v1::Tenancy::default()), ..v1::User::default() };
+        let user = caller.user(&state).map_or(built_in, |user| convert::user::to_wire(&state, user));
         Ok(Response::new(v1::GetCallerResponse { user: Some(user) }))
     }
 

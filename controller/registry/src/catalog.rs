@@ -13,7 +13,7 @@ use controller_ca::identity::known_node;
 use controller_core::image::peers;
 use controller_core::image::registry::copies;
 use controller_core::object::registry::{Access, Change, Edit, Manifest, Repository, Token};
-use controller_core::{Command, Node, NodeId, State};
+use controller_core::{AuditEntry, Command, Node, NodeId, State};
 use proto::v1::catalog_server::Catalog;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
@@ -43,12 +43,13 @@ impl Context {
                 )),
             };
         };
-        if !repository.is_empty() && !token.allows(repository, access) {
+        if !repository.is_empty() && !state.token_allows(token, repository, access) {
             let verb = format!("{access:?}").to_lowercase();
-            return Err(Status::permission_denied(format!(
-                "token {} has no {verb} access to {repository}",
-                token.name
-            )));
+            let refused = format!("token {} has no {verb} access to {repository:.200}", token.name);
+            let entry = AuditEntry { number: 0, at: clock(), user: token.user.clone(), action: verb, object: format!("image {repository:.200}"), refused: refused.clone() };
+            let store = self.store.clone();
+            tokio::spawn(async move { store.audit(entry).await });
+            return Err(Status::permission_denied(refused));
         }
         if access > Access::Pull
             && let Some(upstream) = state.registry().settings.upstream(repository)
@@ -90,7 +91,7 @@ impl Catalog for Context {
             name,
             crate::convert::registry_access(request.access()),
         )?;
-        let allows = |name: &str, access| token.is_some_and(|token| token.allows(name, access));
+        let allows = |name: &str, access| token.is_some_and(|token| state.token_allows(token, name, access));
         let registry = state.registry();
         let mut response =
             registry.repositories.get(name).map(|it| contents(&state, it, &request)).unwrap_or_default();

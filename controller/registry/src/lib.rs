@@ -20,6 +20,8 @@ use controller_ca::node_client::NodeClients;
 use controller_consensus::store::Store;
 use proto::v1;
 
+pub use self::api::registry::new_token_secret;
+
 /// The largest list of a node's copies.
 const MAX_REPORT_BYTES: usize = 16 << 20;
 

@@ -3,3 +3,4 @@
 pub mod backup;
 pub mod cluster_volume;
 pub mod data;
+pub mod reach;

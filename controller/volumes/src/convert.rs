@@ -229,6 +229,7 @@ fn backup(state: &State, volume: &ClusterVolume, wanted: &Backup) -> v1::Assigne
         before: wanted.before.clone(),
         after: wanted.after.clone(),
         service: wanted.service.clone(),
+        hook_stack: volume.ownership.declared_by.clone(),
         is_idle: has_hooks
             && !cluster::services_mounting(state, &volume.name).any(|service| service.spec.replicas > 0),
         is_restored: volume.trash_before_epoch != 0,

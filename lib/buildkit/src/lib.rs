@@ -117,6 +117,8 @@ pub const SOURCES_DIGEST: &str = "roadstead.sources-digest";
 pub const OPERATOR: &str = "roadstead-operator";
 /// Metadata that allows this user the node's own network.
 pub const OPERATOR_HOST_NETWORK: &str = "roadstead-operator-host-network";
+/// Metadata of a user of some stacks: the only images of the node that a build gets by their names, separated by commas.
+pub const OPERATOR_IMAGES: &str = "roadstead-operator-images";
 
 /// Roadstead's own option: the client finds the image by its ID, so a user who may not tag images can build without the tags.
 pub const OPTIONAL_TAGS: &str = "roadstead.optional-tags";

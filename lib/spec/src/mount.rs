@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Invalid, ParseError};
 
+pub mod backing;
 pub mod backup;
 pub mod cluster;
 mod data;

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller_ca::tls::VerifiedPeer;
-use controller_core::{Ids, Timestamp, User, try_apply};
+use controller_core::{Command, Ids, Timestamp, User, try_apply};
 use proto::rules::RPCS;
-use tonic::Code;
 
 use super::*;
 
@@ -17,6 +16,7 @@ const LEGEND: &str = "\
 # The first has no certificate. Then come the built-in admin, an admin, an operator, an operator of one service,
 # a viewer, a removed user, a node, a node with an operator's grant, a manager and a controller:
 # with a valid certificate, with one of a retired root, and with an expired one.
+# `stacks`: a user of some stacks may make the call, for the objects of these.
 ";
 
 /// A cluster, and its callers in the order of [`LEGEND`].
@@ -42,15 +42,7 @@ fn cluster() -> (State, Vec<PeerName>) {
         ("blogger", UserRole::Operator, vec!["blog".to_owned()], vec![]),
         ("viewer", UserRole::Viewer, vec![], vec![]),
     ] {
-        let user = User {
-            id: ids.user(),
-            name: name.into(),
-            role,
-            services,
-            allowed: vec![],
-            nodes,
-            created_at: at,
-        };
+        let user = User { services, nodes, ..User::new(ids.user(), name, role, at) };
         callers.push(PeerName::new("c", Role::User, user.id.as_str()));
         apply(Command::CreateUser { user });
     }
@@ -88,7 +80,8 @@ fn every_caller_gets_the_recorded_verdict() {
     let mut table = LEGEND.to_owned();
     for rpc @ Rpc { path, consistency, .. } in RPCS {
         let audited = if acts_on_a_node(rpc) { " audited" } else { "" };
-        table += &format!("{} {path} {consistency:?}{audited}\n", verdicts(path, &callers, &state));
+        let stacks = if scope::covers(rpc) { " stacks" } else { "" };
+        table += &format!("{} {path} {consistency:?}{audited}{stacks}\n", verdicts(path, &callers, &state));
     }
     expect_test::expect_file!["verdicts.txt"].assert_eq(&table);
 }

@@ -7,22 +7,22 @@ use std::time::Duration;
 use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
-use controller_base::ids::RandomError;
 use controller_ca::node_client::Destination;
 use controller_core::object::dashboard::DashboardUrl;
-use controller_core::{ADMIN, Command, State, User, UserId, UserRole};
+use controller_core::object::sign_on::Session;
+use controller_core::{ADMIN, State, User, UserId, UserRole, generation};
 use parking_lot::Mutex;
 use proto::v1::dashboard_logins_client::DashboardLoginsClient;
 use proto::v1::dashboard_logins_server::DashboardLogins;
 use proto::v1::dashboard_server::Dashboard;
 use proto::{Reply, v1};
-use ring::rand::{SecureRandom as _, SystemRandom};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use crate::Context;
+use crate::sign_on::{random, session};
+use crate::{Context, audit};
 
 const CODE_LIFETIME: Duration = Duration::from_secs(60);
 const MAX_CODES_PER_USER: usize = 20;
@@ -30,6 +30,8 @@ const MAX_CODES_PER_USER: usize = 20;
 #[derive(Debug)]
 struct Code {
     user: UserId,
+    /// The session that asked for the link.
+    parent: Option<String>,
     expires: Instant,
 }
 
@@ -57,7 +59,7 @@ impl LoginApi {
         )
     }
 
-    /// Uses up a code, wherever the leader is, and returns the id of its user.
+    /// Uses up a code, wherever the leader is, and returns the principal of its new session.
     pub(super) async fn redeem(&self, code: &str) -> Result<String, Status> {
         let request = Request::new(v1::RedeemLoginCodeRequest { code: code.to_owned() });
         let raft = self.context.store.status();
@@ -74,10 +76,8 @@ impl LoginApi {
         Ok(answer.map_err(|_| ApiError::NoLeader)??.into_inner().user_id)
     }
 
-    fn issue(&self, user: UserId) -> Result<String, Status> {
-        let mut random = [0; 32];
-        SystemRandom::new().fill(&mut random).map_err(|_| Status::internal(RandomError.to_string()))?;
-        let code = hex::encode(random);
+    fn issue(&self, user: UserId, parent: Option<String>) -> Result<String, Status> {
+        let code = random()?;
         let now = Instant::now();
         let mut codes = self.codes.lock();
         codes.retain(|_, code| now < code.expires);
@@ -85,7 +85,7 @@ impl LoginApi {
             let why = format!("a user can have at most {MAX_CODES_PER_USER} unused links; wait a minute");
             return Err(Status::resource_exhausted(why));
         }
-        codes.insert(Sha256::digest(&code).into(), Code { user, expires: now + CODE_LIFETIME });
+        codes.insert(Sha256::digest(&code).into(), Code { user, parent, expires: now + CODE_LIFETIME });
         Ok(code)
     }
 }
@@ -121,11 +121,9 @@ impl Dashboard for LoginApi {
         };
         let state = self.context.store.state();
         let user = subject(&state, &caller, &request.get_ref().user)?;
-        let code = self.issue(user.id)?;
+        let code = self.issue(user.id, caller.session().map(str::to_owned))?;
         let object = format!("dashboard link for user {}", user.name);
-        let note =
-            Command::Note { user: caller.id().to_owned(), action: "create".to_owned(), object, at: clock() };
-        self.context.store.propose(note).await.map_err(ApiError::from)?;
+        audit::done(&self.context, caller.id(), "create", &object).await?;
         let expires_at_ms = clock().plus(CODE_LIFETIME).0;
         Ok(Response::new(v1::CreateLoginLinkResponse { url: format!("{url}/login#{code}"), expires_at_ms }))
     }
@@ -141,7 +139,15 @@ impl DashboardLogins for LoginApi {
         let code = self.codes.lock().remove(&digest).filter(|code| Instant::now() < code.expires);
         let code =
             code.ok_or_else(|| Status::not_found("this link has been used, or is older than a minute"))?;
-        Ok(Response::new(v1::RedeemLoginCodeResponse { user_id: code.user.to_string() }))
+        let state = self.context.store.state();
+        if state.generation() < generation::TEAMS {
+            return Ok(Response::new(v1::RedeemLoginCodeResponse { user_id: code.user.to_string() }));
+        }
+        let parent = code.parent.as_ref().and_then(|id| state.sign_on().sessions.get(id));
+        let expires = parent.map_or(clock().plus(session::OF_PERSON), |parent| parent.expires);
+        let new = Session { user: code.user, expires, matched: None, parent: code.parent };
+        let begun = session::begin(&self.context, new, "dashboard link", &[]).await?;
+        Ok(Response::new(v1::RedeemLoginCodeResponse { user_id: begun.principal }))
     }
 
     async fn get_dashboard_url(

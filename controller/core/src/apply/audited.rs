@@ -4,7 +4,7 @@
 use crate::command::{Command, VolumeChange};
 use crate::event::Event;
 use crate::object::alert::AlertChange;
-use crate::object::{ADMIN, StackState, StackStep, User};
+use crate::object::{ADMIN, StackState, StackStep, User, sign_on};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::state::audit::write;
@@ -23,9 +23,12 @@ pub(super) fn apply(state: &mut State, user: &str, command: &Command, at: Timest
     let audited = audited(state, command);
     let known = user.parse().ok().and_then(|id| state.user(&id)).cloned();
     let events = match allowed(user, known.as_deref(), &audited)
-        .or_else(|refusal| if revokes_own_token(state, user, command) { Ok(()) } else { Err(refusal) })
+        .or_else(|refusal| if ends_own_login(state, user, command) { Ok(()) } else { Err(refusal) })
         .and_then(|()| own_hosts(state, known.as_deref(), command))
     {
+        Ok(()) if let Some(user) = known.as_ref().filter(|user| user.stacks.is_some()) => {
+            super::team::apply(state, user, command).unwrap_or_else(|refusal| vec![Event::Refused(refusal)])
+        }
         Ok(()) => super::apply(state, command),
         Err(refusal) => vec![Event::Refused(refusal)],
     };
@@ -46,12 +49,16 @@ fn allowed(id: &str, user: Option<&User>, audited: &AuditedAction) -> Result<(),
         // Removed since the call began.
         (None, _) => refuse(id),
         (Some(user), _) if user.services.is_empty() => Ok(()),
-        (Some(user), Some(service)) if user.may_change(service) => Ok(()),
+        (Some(user), Some(service)) if user.has_service(service) => Ok(()),
         (Some(user), _) => refuse(&user.name),
     }
 }
 
-fn revokes_own_token(state: &State, user: &str, command: &Command) -> bool {
+/// Anybody may log out, and revoke their own registry tokens.
+fn ends_own_login(state: &State, user: &str, command: &Command) -> bool {
+    if let Command::ChangeAccess(change) = command {
+        return matches!(**change, sign_on::Change::LogOut(_));
+    }
     let Command::ChangeRegistry { change, .. } = command else { return false };
     let crate::object::registry::Change::RevokeToken(name) = &**change else { return false };
     state.registry.tokens.values().any(|token| token.name == *name && token.user == user)
@@ -108,9 +115,10 @@ fn audited(state: &State, command: &Command) -> AuditedAction {
         Command::UpdateFile { id, .. } => plain("update", file(id)),
         Command::RemoveFile { id } => plain("remove", file(id)),
         Command::ChangeStack { name, step, .. } => plain(stack_action(step), format!("stack {name}")),
-        Command::CreateUser { user } => plain("create", format!("user {} ({})", user.name, user.role)),
-        Command::UpdateUser { user } => plain("update", format!("user {} ({})", user.name, user.role)),
+        Command::CreateUser { user } => plain("create", with_rights(user)),
+        Command::UpdateUser { user } => plain("update", with_rights(user)),
         Command::RemoveUser { name } => plain("remove", format!("user {name}")),
+        Command::ChangeAccess(change) => sign_on_action(change),
         Command::CreateToken { .. } => plain("create", "join token".to_owned()),
         Command::Routing(crate::object::routing::RoutingChange::Renew(hosts)) => {
             plain("renew", format!("certificates of {}", hosts.join(", ")))
@@ -142,6 +150,23 @@ fn audited(state: &State, command: &Command) -> AuditedAction {
         Command::ReplaceRoot { .. } => plain("replace", "root certificate".to_owned()),
         // The name that the log gives it says what it is.
         other => plain("change", other.kind()),
+    }
+}
+
+fn with_rights(user: &User) -> String {
+    let stacks = user.stacks.iter().flatten().map(|(stack, role)| format!(" --stack={stack}={}", user.role.min(*role)));
+    let services = user.services.iter().map(|service| format!(" --service={service}"));
+    let rules = user.allowed.iter().map(|rule| format!(" {rule}"));
+    let claims = user.trusts.iter().flat_map(|trusted| trusted.claims.iter().map(|(name, value)| format!(" {}:{name}={value}", trusted.issuer)));
+    format!("user {} ({}){}", user.name, user.role, String::from_iter(stacks.chain(services).chain(rules).chain(claims)))
+}
+
+fn sign_on_action(change: &sign_on::Change) -> AuditedAction {
+    let audited = |action, object: String| AuditedAction { action, object, service: None };
+    match change {
+        sign_on::Change::SetIssuer(issuer) => audited("set", format!("issuer {} ({})", issuer.name, issuer.url)),
+        sign_on::Change::RemoveIssuer(name) => audited("remove", format!("issuer {name}")),
+        _ => audited("log out", "session".to_owned()),
     }
 }
 

@@ -36,6 +36,7 @@ impl Command {
             Self::ChangeUnderlay(
                 crate::object::underlay::Change::Set { .. } | crate::object::underlay::Change::FinishSwitch,
             ) => generation::UNDERLAY,
+            Self::ChangeAccess(_) => generation::TEAMS,
             Self::EndCanary { .. } => 10,
             Self::ChangeProtection { change, .. } => change.generation(),
             Self::ChangeVolume { change, .. } => change.generation(),

@@ -63,6 +63,9 @@ pub struct Token {
     pub access: Access,
     /// `None`: never.
     pub expires: Option<Timestamp>,
+    /// The ID of the login session that made it, with which it ends.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session: Option<String>,
 }
 
 impl Token {

@@ -1,11 +1,14 @@
 //! People and programs that act for them. A certificate says which user its holder is; what the user may do is said here,
 //! and looked up for each call.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::{fmt, str::FromStr};
 
+use container_spec::pattern;
 use serde::{Deserialize, Serialize};
 
-use crate::{ids::UserId, time::Timestamp};
+use super::sign_on::{Person, TrustedClaims};
+use crate::{generation, ids::UserId, time::Timestamp};
 
 /// The user of the first bundle, who is in no table and may do everything.
 pub const ADMIN: &str = "admin";
@@ -72,15 +75,51 @@ pub struct User {
     pub nodes: Vec<String>,
     /// When the user was made.
     pub created_at: Timestamp,
+    /// The only stacks that the user reaches: patterns, each with the highest role there. `None`: the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stacks: Option<BTreeMap<String, UserRole>>,
+    /// For all stacks of which the user is an operator, together.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<Quota>,
+    /// Who gets these rights by single sign-on.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub trusts: BTreeSet<TrustedClaims>,
+    /// Set if a login created this user. Its rights then follow those of its groups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub person: Option<Box<Person>>,
+}
+
+/// Amounts of a cluster's resources. As a limit, 0 means none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Quota {
+    /// Bytes of memory.
+    pub memory_bytes: u64,
+    /// Billionths of a core.
+    pub nano_cpus: u64,
+    /// Tasks.
+    pub tasks: u64,
 }
 
 impl User {
     /// In [`User::nodes`]: every node that no other user lists.
     pub const ALL_NODES: &str = "*";
 
+    /// A user of the whole cluster, without rules.
+    #[must_use]
+    pub fn new(id: UserId, name: &str, role: UserRole, created_at: Timestamp) -> Self {
+        Self {
+            id, name: name.to_owned(), role, services: Vec::new(), allowed: Vec::new(), nodes: Vec::new(), created_at,
+            stacks: None, quota: None, trusts: BTreeSet::new(), person: None,
+        }
+    }
+
     /// The first generation of controllers that keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        if self.stacks.is_some() || self.quota.is_some() || !self.trusts.is_empty() || self.person.is_some() {
+ return generation::TEAMS;
+}
         match (self.nodes.is_empty(), self.allowed.is_empty()) {
             (false, _) => 5,
             (true, false) => 4,
@@ -88,13 +127,28 @@ impl User {
         }
     }
 
-    /// Whether the user may change the service of this name.
+    /// Whether the user is limited to some stacks or services.
     #[must_use]
-    pub fn may_change(&self, service: &str) -> bool {
-        let fits = |pattern: &String| match pattern.strip_suffix('*') {
-            Some(beginning) => service.starts_with(beginning),
-            None => service == pattern,
-        };
-        self.services.is_empty() || self.services.iter().any(fits)
+    pub fn is_restricted(&self) -> bool {
+        self.stacks.is_some() || !self.services.is_empty()
+    }
+
+    /// The user's role in a stack. An empty name stands for what belongs to none.
+    #[must_use]
+    pub fn role_in(&self, stack: &str) -> Option<UserRole> {
+        let Some(stacks) = &self.stacks else { return Some(self.role) };
+        pattern::best(stacks, stack).map(|highest| self.role.min(*highest))
+    }
+
+    /// Whether [`User::services`] admits this name.
+    #[must_use]
+    pub fn has_service(&self, name: &str) -> bool {
+        self.services.is_empty() || self.services.iter().any(|service| pattern::matches(service, name))
+    }
+
+    /// Whether the user has exactly this rule.
+    #[must_use]
+    pub fn has_rule(&self, rule: &str) -> bool {
+        self.allowed.iter().any(|own| own == rule)
     }
 }

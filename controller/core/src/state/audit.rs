@@ -10,13 +10,16 @@ use crate::event::Event;
 use crate::object::AuditEntry;
 use crate::time::Timestamp;
 
-/// So many entries are kept.
+/// So many changes are kept, and as many refusals: who may do nothing cannot push changes out of the log.
 const KEPT: usize = 5_000;
+/// For each user.
+const MAX_REFUSALS_PER_MINUTE: usize = 300;
 
 /// The newest entries, in order.
 #[derive(Clone, Default)]
 pub(crate) struct Audit {
-    entries: QueueSync<Arc<AuditEntry>>,
+    changes: QueueSync<Arc<AuditEntry>>,
+    refusals: QueueSync<Arc<AuditEntry>>,
     last: u64,
 }
 
@@ -29,23 +32,47 @@ impl Audit {
     /// Adds an entry, and forgets the oldest.
     pub(crate) fn push(&mut self, entry: Arc<AuditEntry>) {
         self.last = entry.number;
-        self.entries.enqueue_mut(entry);
-        while self.entries.len() > KEPT {
-            self.entries.dequeue_mut();
+        let queue = if entry.refused.is_empty() { &mut self.changes } else { &mut self.refusals };
+        queue.enqueue_mut(entry);
+        while queue.len() > KEPT {
+            queue.dequeue_mut();
         }
     }
 
     /// All of them, the oldest first.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = &Arc<AuditEntry>> {
-        self.entries.iter()
+    pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &Arc<AuditEntry>> {
+        let mut all: Vec<_> = self.changes.iter().chain(&self.refusals).collect();
+        all.sort_by_key(|entry| entry.number);
+        all.into_iter()
     }
+}
+
+impl State {
+    /// Whether a refusal is worth an entry: it was not recorded within the last minute, and its user is below the rate limit.
+    #[must_use]
+    pub fn is_new_refusal(&self, new: &AuditEntry) -> bool {
+        let user = name_of(self, &new.user);
+        let is_recent = |old: &&Arc<AuditEntry>| old.user == user && new.at.since(old.at).as_secs() < 60;
+        let recent: Vec<_> = self.audit.refusals.iter().filter(is_recent).collect();
+        let is_same = |old: &&Arc<AuditEntry>| old.action == new.action && new.object.starts_with(&old.object) && new.refused.starts_with(&old.refused);
+        recent.len() < MAX_REFUSALS_PER_MINUTE && !recent.iter().any(is_same)
+    }
+}
+
+fn name_of(state: &State, user: &str) -> String {
+    let known = user.parse().ok().and_then(|id| state.user(&id));
+    known.map_or_else(|| user.to_owned(), |user| user.name.clone())
+}
+
+/// Notes what was refused before it was proposed.
+pub(crate) fn refuse(state: &mut State, entry: &AuditEntry) -> Vec<Event> {
+    write(state, name_of(state, &entry.user), &entry.action, entry.object.clone(), entry.refused.clone(), entry.at);
+    vec![Event::Noted]
 }
 
 /// Notes what was done elsewhere.
 pub(crate) fn note(state: &mut State, user: &str, action: &str, object: &str, at: Timestamp) -> Vec<Event> {
-    let known = user.parse().ok().and_then(|id| state.user(&id));
-    let name = known.map_or_else(|| user.to_owned(), |user| user.name.clone());
-    write(state, name, action, object.to_owned(), String::new(), at);
+    write(state, name_of(state, user), action, object.to_owned(), String::new(), at);
     vec![Event::Noted]
 }
 

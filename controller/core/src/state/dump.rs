@@ -12,6 +12,7 @@ use crate::object::cluster_volume::ClusterVolume;
 use crate::object::protection::Protection;
 use crate::object::registry::Registry;
 use crate::object::routing::Routing;
+use crate::object::sign_on::SignOn;
 use crate::object::source::Followed;
 use crate::object::trust::Trust;
 use crate::object::{
@@ -79,6 +80,8 @@ pub(super) struct Dump {
     slot_nodes: Vec<((ServiceId, u32), NodeId)>,
     files: Vec<Arc<File>>,
     users: Vec<Arc<User>>,
+    #[serde(skip_serializing_if = "is_unused")]
+    sign_on: SignOn,
     audit: Vec<Arc<AuditEntry>>,
 }
 
@@ -103,6 +106,7 @@ impl From<State> for Dump {
             protection: state.protection,
             registry: state.registry,
             trust: state.trust,
+sign_on: state.sign_on,
             followed: state.followed.iter().map(|(id, last)| (*id, last.clone())).collect(),
             tokens: state.tokens.values().cloned().collect(),
             controllers: state.controllers.values().cloned().collect(),
@@ -138,6 +142,7 @@ impl TryFrom<Dump> for State {
             protection: dump.protection,
             registry: dump.registry,
             trust: dump.trust,
+sign_on: dump.sign_on,
             followed: dump.followed.into_iter().collect(),
             last_controller: dump.last_controller,
             slot_nodes: dump.slot_nodes.into_iter().collect(),

@@ -165,8 +165,7 @@ impl State {
 
     /// What people did, the newest first.
     pub fn audit(&self) -> impl Iterator<Item = &Arc<AuditEntry>> {
-        let entries: Vec<_> = self.audit.entries().collect();
-        entries.into_iter().rev()
+        self.audit.entries().rev()
     }
 
     /// A network by id.

@@ -10,15 +10,7 @@ fn user(cluster: &mut Cluster, name: &str, services: &[&str]) -> UserId {
     let role = UserRole::Operator;
     let created_at = cluster.now;
     cluster.must(&Command::CreateUser {
-        user: User {
-            id,
-            name: name.into(),
-            role,
-            services,
-            allowed: Vec::new(),
-            nodes: Vec::new(),
-            created_at,
-        },
+user: User { services, ..User::new(id, name, role, created_at) },
     });
     id
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
-use controller_core::{ADMIN, Timestamp, UserRole};
+use controller_core::access::{Action, Kind, Object};
+use controller_core::{State, Timestamp, UserRole};
 use futures::StreamExt as _;
 use proto::v1::event_feed_server::EventFeed;
 use proto::v1::{self, FollowClusterEventsResponse as Page};
@@ -52,15 +53,17 @@ async fn send(
     sender: &mpsc::Sender<Result<Page, Status>>,
 ) -> Result<(), ApiError> {
     let mut log = context.events.subscribe();
-    let version = context.store.state().version();
+    let mut state = context.store.state();
+    let version = state.version();
     let was_leading = context.store.status().leading;
     log.wait_for(|log| log.version() >= version).await.map(drop).map_err(|_| ApiError::ShuttingDown)?;
+    let is_wanted = |state: &State, event: &v1::ClusterEvent| filter.matches(event) && is_visible(state, caller, event);
     let mut after = match request.after {
         Some(after) => after.into(),
         None if request.follow && request.since_ms.is_none() && request.tail.is_none() => {
             Position::end_of(version)
         }
-        None => log.borrow().seek(request.since_ms(), request.tail, |event| filter.matches(event)),
+        None => log.borrow().seek(request.since_ms(), request.tail, |event| is_wanted(&state, event)),
     };
     let mut has_caught_up = false;
     loop {
@@ -68,7 +71,8 @@ async fn send(
         let is_over = request.until_ms.is_some_and(|until| clock() > Timestamp(until).plus(POLL_INTERVAL));
         let mut page = log.borrow_and_update().page(after, u64::MAX);
         after = page.position.unwrap_or_default().into();
-        page.events.retain(|event| filter.matches(event));
+        state = context.store.state();
+        page.events.retain(|event| is_wanted(&state, event));
         let is_last = page.caught_up;
         if (!page.events.is_empty() || !has_caught_up) && sender.send(Ok(page)).await.is_err() {
             return Ok(());
@@ -80,14 +84,21 @@ async fn send(
             has_caught_up = true;
             let _ = timeout(POLL_INTERVAL, log.changed()).await;
         }
-        if caller.id() != ADMIN && caller.user(&context.store.state()).is_none() {
-            return Err(ApiError::Denied("the user of this call was removed or has new keys".to_owned()));
-        }
         // It may be cut off from the others, and would stay silent.
         if request.follow && was_leading && !context.store.status().leading {
             return Err(ApiError::NotLeading);
         }
     }
+}
+
+/// An event goes by the stack that it names, because its object may be gone. One about the cluster belongs to no stack.
+fn is_visible(state: &State, caller: &Caller, event: &v1::ClusterEvent) -> bool {
+    if caller.may(state, Action::Read, &Object::stack("")) {
+        return true;
+    }
+    let by_name = || Some(Object::named(state, Kind::parse(&event.r#type).filter(|kind| *kind != Kind::Service)?, &event.name));
+    let object = event.attributes.get("stack").map(|stack| Object::stack(stack)).or_else(by_name);
+    object.is_some_and(|object| caller.may(state, Action::Read, &object))
 }
 
 #[tonic::async_trait]

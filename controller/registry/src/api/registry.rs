@@ -117,7 +117,10 @@ impl ClusterRegistry for Context {
                 .id
                 .to_string(),
         };
+        let session = caller.session().filter(|_| user == caller.id());
+        let session_end = session.and_then(|id| Some(state.sign_on().sessions.get(id)?.expires));
         let token = Token {
+session: session.map(str::to_owned),
             user,
             repositories: asked
                 .repositories
@@ -125,10 +128,10 @@ impl ClusterRegistry for Context {
                 .map(|scope| namespace(scope, &state.registry().settings.host).to_owned())
                 .collect(),
             access: convert::registry_access(asked.access()),
-            expires: (asked.expires_at_ms != 0).then_some(Timestamp(asked.expires_at_ms)),
+            expires: (asked.expires_at_ms != 0).then_some(Timestamp(asked.expires_at_ms)).into_iter().chain(session_end).min(),
             name: asked.name,
         };
-        let secret = format!("{TOKEN_PREFIX}{}", self.ca.make_token().map_err(ApiError::from)?.secret());
+        let secret = new_token_secret(&self.ca)?;
         self.change_registry(&caller, Change::CreateToken(hash_secret(&secret), token)).await?;
         Ok(Response::new(v1::CreateRegistryTokenResponse { secret }))
     }
@@ -157,6 +160,11 @@ impl ClusterRegistry for Context {
         self.change_registry(&caller, Change::RevokeToken(name)).await?;
         Ok(Response::new(v1::RevokeRegistryTokenResponse {}))
     }
+}
+
+/// The password of a new token.
+pub fn new_token_secret(ca: &controller_ca::Ca) -> Result<String, ApiError> {
+    Ok(format!("{TOKEN_PREFIX}{}", ca.make_token()?.secret()))
 }
 
 /// Refuses a feature that a ready agent would ignore. While controllers are behind, their refusal comes first.

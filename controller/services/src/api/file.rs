@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use controller_api::error::ApiError;
-use controller_api::{access, convert};
+use controller_api::{access, convert, find};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::file_value::{self, version};
 use controller_consensus::store::ProposeError;
-use controller_core::{Command, File, FileKind, FileVersion, Refusal, SpecError, State, UpdateState};
+use controller_core::{Command, File, FileKind, FileVersion, Refusal, SpecError, UpdateState};
+use controller_volumes::api::reach;
 use proto::v1::secrets_server::Secrets;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
@@ -36,7 +37,7 @@ impl Secrets for Context {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let kind = convert::file_kind("kind", request.kind).map_err(ApiError::from)?;
-        let id = find(&self.store.state(), kind, &request.name)?.id;
+        let id = find::file(&self.store.state(), kind, &request.name)?.id;
         let removed = self.store.propose_as(&caller, Command::RemoveFile { id }).await;
         removed.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveFileResponse {}))
@@ -79,7 +80,7 @@ async fn create(
     };
     context.store.propose_as(caller, Command::CreateFile { file: Box::new(file) }).await?;
     let state = context.store.state();
-    let file = find(&state, kind, id.as_str())?;
+    let file = find::file(&state, kind, id.as_str())?;
     Ok(v1::CreateFileResponse { file: Some(convert::file(&state, file)) })
 }
 
@@ -103,7 +104,7 @@ async fn update(
     let kind = convert::file_kind("kind", request.kind)?;
     for attempt in 1.. {
         let state = context.store.state();
-        let file = find(&state, kind, &request.name)?;
+        let file = find::file(&state, kind, &request.name)?;
         let mut labels = file.labels.clone();
         labels.retain(|name, _| !request.labels_remove.contains(name));
         labels.extend(request.labels_add.clone());
@@ -113,6 +114,7 @@ async fn update(
         };
         if request.value.is_some() {
             access::check_file(&state, caller, file)?;
+ reach::check(&context.volumes, &state, caller, access::services_with(&state, file).collect()).await?;
         }
         let value = request.value.as_ref().filter(is_new);
         let number = file.newest() + 1;
@@ -141,7 +143,7 @@ fn answer(
     number: u64,
 ) -> Result<v1::UpdateFileResponse, ApiError> {
     let state = context.store.state();
-    let file = find(&state, kind, name)?;
+    let file = find::file(&state, kind, name)?;
     let is_updated = |service: &&Arc<controller_core::Service>| {
         let has = service.template.files.iter().any(|has| has.file == file.id && has.version == number);
         has && service.update.state == UpdateState::Updating
@@ -155,7 +157,7 @@ fn answer(
 fn get(context: &Context, request: &v1::GetFileRequest) -> Result<v1::GetFileResponse, ApiError> {
     let kind = convert::file_kind("kind", request.kind)?;
     let state = context.store.state();
-    let file = find(&state, kind, &request.name)?;
+    let file = find::file(&state, kind, &request.name)?;
     let number = if request.number == 0 { file.newest() } else { request.number };
     if !file.versions.contains_key(&number) {
         return Err(ApiError::not_found("version", &format!("{number} of {kind} {}", file.name)));
@@ -167,18 +169,3 @@ fn get(context: &Context, request: &v1::GetFileRequest) -> Result<v1::GetFileRes
     Ok(v1::GetFileResponse { file: Some(convert::file(&state, file)), value })
 }
 
-/// A secret or config by name, id or the unique beginning of one.
-fn find<'a>(state: &'a State, kind: FileKind, name: &str) -> Result<&'a File, ApiError> {
-    let begins =
-        |file: &&Arc<File>| file.kind == kind && name.len() >= 4 && file.id.as_str().starts_with(name);
-    let by_id = || {
-        let mut found = state.files().filter(begins);
-        found.next().filter(|_| found.next().is_none())
-    };
-    let file = state.file_by_name(kind, name).or_else(by_id);
-    let label = match kind {
-        FileKind::Secret => "secret",
-        FileKind::Config => "config",
-    };
-    file.map(AsRef::as_ref).ok_or_else(|| ApiError::unknown(state, label, name))
-}

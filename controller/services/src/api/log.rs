@@ -44,18 +44,12 @@ pub async fn open(
     let state = context.store.state();
     let query = Arc::new(Query::new(&state, &caller, request)?);
     let may_not_exist = query.not_found.is_some();
-    let user = caller.user(&state).cloned();
     let (sender, answers) = mpsc::channel(BUFFERED_LINES);
     let context = context.clone();
     let serve = async move {
-        let mut changes = context.store.changes();
-        let user_changed = async {
-            while caller.user(&context.store.state()) == user.as_ref() && changes.changed().await.is_ok() {}
-        };
         let result = tokio::select! {
             biased;
             () = context.closing.closed() => Err(ApiError::ShuttingDown.into()),
-            () = user_changed, if user.is_some() => Err(Status::unavailable("your permissions have changed; try again")),
             () = sender.closed() => Ok(()),
             result = read(&context, &query, &sender) => result,
         };

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use container_spec::task::{self, SLOT_LABEL};
 use controller_api::error::ApiError;
-use controller_api::{access, convert, find};
+use controller_api::{convert, find};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
@@ -48,7 +48,7 @@ pub(super) async fn create(
         .map_err(|error| ApiError::Precondition(error.into()))?;
     let mut job = one_off::spec(origin, &id, &overrides, place);
     // Before the stack's settings are added: the origin's tasks have those without anybody asking for them.
-    access::check_spec(&state, caller, Some(&convert::spec_to_wire(&job)), None)?;
+    super::service::authorize(context, &state, caller, &job, None).await?;
     one_off::add_stack_settings(&state, &mut job, slot_volumes(context, &state, origin, place).await?);
 
     let mut spec = convert::service_spec(&state, Some(convert::spec_to_wire(&job)), None)?;
@@ -81,7 +81,7 @@ pub(super) fn check_update(before: &ServiceSpec, wanted: &ServiceSpec) -> Result
 fn check_user(state: &State, caller: &Caller, origin: &Service, id: &ServiceId) -> Result<(), ApiError> {
     let Some(user) = caller.user(state) else { return Ok(()) };
     let origin = &origin.spec.name;
-    if user.may_change(origin) && user.may_change(&one_off::name(origin, id)) {
+    if user.has_service(origin) && user.has_service(&one_off::name(origin, id)) {
         return Ok(());
     }
     Err(ApiError::Denied(format!(

@@ -6,9 +6,10 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
 use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
+use controller_core::access::{Action, Object};
 use controller_registry::resolve::{self, Lookup};
 use controller_routes::check;
-use controller_volumes::api::data;
+use controller_volumes::api::{data, reach};
 use proto::v1;
 
 use super::one_off;
@@ -26,9 +27,9 @@ pub async fn create(
         let id = one_off::create(context, caller, origin, spec).await?;
         return Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings: Vec::new() });
     }
-    access::check_spec(&context.store.state(), caller, request.spec.as_ref(), None)?;
     let state = context.store.state();
     let mut spec = convert::service_spec(&state, request.spec, None)?;
+    authorize(context, &state, caller, &spec, None).await?;
     check_namespaces(&spec, None)?;
     data::check_agents(&state, &spec)?;
     check::check(&context.ca, &state, &state, &spec)?;
@@ -37,7 +38,7 @@ pub async fn create(
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
     let asked = resolve::Asked { service: id, wanted: &mut spec, before: None, auth: request.auth, lookup };
     let (source, mut warnings) = resolve::source(&context.registry, asked).await?;
-    access::check_image(&state, caller, &spec.container.image, &source)?;
+    access::check_image(&state, caller, &spec, source.digest.is_some())?;
     warnings.extend(port_warning(&context.store.state(), &spec));
     warnings.extend(start_first_warning(&state, &spec));
     warnings.extend(check::label_warning(&state, &spec));
@@ -56,9 +57,9 @@ pub async fn update(
     let before = find::service(&state, &request.service)?.clone();
     let id = before.id;
     // An image that is looked up again may be another one under the same name.
-    let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
-    access::check_spec(&state, caller, request.spec.as_ref(), same)?;
+    let same = (!request.resolve_image).then_some(&before.spec);
     let mut spec = convert::service_spec(&state, request.spec, Some(&before.spec))?;
+    authorize(context, &state, caller, &spec, same).await?;
     check_namespaces(&spec, Some(&before.spec))?;
     one_off::check_update(&before.spec, &spec)?;
     // A stale request has the replicas of an earlier step, and is refused as stale.
@@ -73,9 +74,7 @@ pub async fn update(
     };
     let asked = resolve::Asked { service: id, wanted: &mut spec, before: Some(&before), auth, lookup };
     let (source, mut warnings) = resolve::source(&context.registry, asked).await?;
-    if spec.container.image != before.spec.container.image {
-        access::check_image(&state, caller, &spec.container.image, &source)?;
-    }
+access::check_image(&state, caller, &spec, source.digest.is_some())?;
     warnings.extend(port_warning(&state, &spec));
     warnings.extend(ignored);
     // Scaling replaces no task.
@@ -162,10 +161,19 @@ pub fn list(context: &Context, caller: &Caller) -> v1::ListServicesResponse {
     v1::ListServicesResponse { services }
 }
 
+/// As [`access::check_spec`], and asks the nodes what the service's volumes really are.
+pub(super) async fn authorize(context: &Context, state: &State, caller: &Caller, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), ApiError> {
+    access::check_spec(state, caller, spec, before)?;
+    if before.is_some_and(|before| access::runs_the_same(before, spec)) {
+        return Ok(());
+    }
+    reach::check(&context.volumes, state, caller, vec![spec]).await
+}
+
 /// A service as this user may see it.
 pub(super) fn shown(state: &State, caller: &Caller, service: &Service) -> v1::Service {
     let mut shown = convert::service(state, service, clock());
-    if !caller.sees_env(state) {
+    if !caller.may(state, Action::ReadEnv, &Object::service(&service.spec)) {
         redact::service(&mut shown);
     }
     shown

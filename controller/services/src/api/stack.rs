@@ -5,6 +5,7 @@ mod content;
 mod describe;
 mod folders;
 mod plan;
+mod rights;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,6 +16,7 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::pace;
 use controller_consensus::store::ProposeError;
+use controller_core::access::{Action, Kind, Object};
 use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
 use controller_volumes::api::cluster_volume;
 use controller_volumes::record;
@@ -145,8 +147,11 @@ impl Stacks for StacksApi {
 /// A stack as this user may see it.
 fn shown(state: &State, caller: &Caller, stack: &Stack) -> v1::Stack {
     let mut shown = convert::stack(state, stack, clock());
-    if !caller.sees_env(state) {
-        redact::stack(&mut shown);
+    for service in &mut shown.services {
+        let name = service.spec.as_ref().map_or("", |spec| &spec.name);
+        if !caller.may(state, Action::ReadEnv, &Object::named(state, Kind::Service, name)) {
+            redact::service(service);
+        }
     }
     shown
 }

@@ -9,6 +9,7 @@ use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
 use controller_consensus::store::ProposeError;
 use controller_core::forecast::{Forecast, Move, forecast};
+use controller_core::access::{Action, Object};
 use controller_core::{Availability, Command, ServiceId, State, TaskId, explain, schedule};
 use proto::v1::plan_service_request::Change;
 use proto::v1::steer_server::Steer;
@@ -24,8 +25,9 @@ impl Steer for Context {
         request: Request<v1::ListRevisionsRequest>,
     ) -> Reply<v1::ListRevisionsResponse> {
         let state = self.store.state();
-        let mut revisions = convert::revisions(find::service(&state, &request.get_ref().service)?);
-        if !Caller::of(request.extensions())?.sees_env(&state) {
+        let service = find::service(&state, &request.get_ref().service)?;
+let mut revisions = convert::revisions(service);
+        if !Caller::of(request.extensions())?.may(&state, Action::ReadEnv, &Object::service(&service.spec)) {
             revisions.iter_mut().for_each(redact::revision);
         }
         Ok(Response::new(v1::ListRevisionsResponse { revisions }))
@@ -43,9 +45,8 @@ impl Steer for Context {
         let mut warnings = Vec::new();
         let mut with_its_data = None;
         if request.restore_at_version != 0 {
-            let previous = service.previous_spec.as_ref().map(|old| convert::spec_to_wire(&old.spec));
-            access::check_spec(&state, &caller, previous.as_ref(), None)?;
-            if let Some(previous) = &service.previous_spec {
+if let Some(previous) = &service.previous_spec {
+super::service::authorize(self, &state, &caller, &previous.spec, None).await?;
                 controller_registry::trust::admit_rollback(
                     &self.registry,
                     &previous.spec,
@@ -61,7 +62,7 @@ impl Steer for Context {
             if !request.roll_back_volumes && state.stack_of(&spec.container).is_some() {
                 warnings = controller_core::volume::plan::keep_data(&state, &service.spec, &mut spec);
             }
-            access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
+            super::service::authorize(self, &state, &caller, &spec, None).await?;
             controller_registry::trust::admit_rollback(
                 &self.registry,
                 &spec,
@@ -274,7 +275,7 @@ async fn planned(
         Some(Change::Update(mut update)) => {
             let service = find::service(state, &update.service)?;
             let wanted = update.spec.as_mut().and_then(|spec| spec.container.as_mut());
-            if let Some(wanted) = wanted.filter(|_| !caller.sees_env(state)) {
+            if let Some(wanted) = wanted.filter(|_| !caller.may(state, Action::ReadEnv, &Object::service(&service.spec))) {
                 redact::planned(wanted, &service.spec.container);
             }
             let id = service.id;

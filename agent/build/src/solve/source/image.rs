@@ -52,7 +52,8 @@ pub(super) async fn load(
         }
         _ => {
             let wants_newest = pin.is_empty() && options.get("image.resolvemode") == Some("pull");
-            let here = if wants_newest {
+            let is_withheld = build.operator.as_ref().is_some_and(|operator| !operator.may_use_local(name));
+            let here = if wants_newest || is_withheld {
                 None
             } else {
                 find(build, if pin.is_empty() { name } else { pin }, platform).await?

@@ -153,7 +153,7 @@ fn authorise(
     at: Timestamp,
 ) -> Result<Token, Refusal> {
     let access = if matches!(edit, Edit::Push { .. }) { Access::Push } else { Access::Delete };
-    let token = state.registry_token(hash, at).filter(|token| token.allows(repository, access));
+    let token = state.registry_token(hash, at).filter(|token| state.token_allows(token, repository, access));
     token.cloned().ok_or_else(|| Refusal::NotAllowed {
         user: "of this token".to_owned(),
         object: format!("repository {repository}"),

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use controller_api::error::ApiError;
-use controller_api::{find, redact};
+use controller_api::{access, find, redact};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
+use controller_core::access::{Action, Kind, Object};
 use controller_core::{NodeId, ServiceId, SpecError, State, Task, TaskState, User};
 use proto::v1;
 use tonic::Status;
@@ -48,13 +49,20 @@ impl Query {
             stack_since_ms: 0,
             stack_revision: None,
             user: caller.user(state).cloned(),
-            sees_env: caller.sees_env(state),
+            sees_env: false,
         };
         if query.request.stack.is_empty() {
             query.find_service(state)?;
         } else {
             query.find_stack(state)?;
         }
+        query.sees_env = match query.request.stack.as_str() {
+            "" => caller.may(state, Action::ReadEnv, &Object::named(state, Kind::Service, &query.request.service)),
+            stack => {
+                caller.may(state, Action::ReadEnv, &Object::stack(stack))
+                    || state.services_of_stack(stack).any(|service| caller.may(state, Action::ReadEnv, &Object::service(&service.spec)))
+            }
+        };
         query.request.follow = query.not_found.is_none() && query.goes_on(state);
         Ok(query)
     }
@@ -71,8 +79,8 @@ impl Query {
         let of_task = || state.tasks_of_service(&id).next().map(|task| &task.spec);
         let template = state.service(&id).map(|service| &service.template).or_else(of_task);
         let name = template.map(|template| template.service_name.clone()).unwrap_or_default();
-        if let Some(user) = self.user.as_ref().filter(|user| !user.may_change(&name)) {
-            return Err(redact::logs_denied(user));
+        if let Some(user) = &self.user {
+            access::require(user, Action::ReadLogs, &Object::named(state, Kind::Service, &name))?;
         }
         if name != self.request.service || !self.ends_before(state, &id) {
             self.services.push(id);
@@ -88,9 +96,9 @@ impl Query {
             self.not_found = Some(ApiError::unknown(state, "stack", name).into());
         }
         if let Some(user) = self.user.as_ref().filter(|_| !services.is_empty())
-            && !services.iter().any(|service| user.may_change(&service.spec.name))
+            && !services.iter().any(|service| user.has_service(&service.spec.name))
         {
-            return Err(redact::logs_denied(user));
+            access::require(user, Action::ReadLogs, &Object::stack(name))?;
         }
         let first_deploy = state.stack(name).and_then(|stack| Some(stack.revisions.first()?.started_at.0));
         let since_ms =
@@ -146,7 +154,7 @@ impl Query {
 
     fn covers(&self, service: &str, revision: u64) -> bool {
         [0, revision].contains(&self.request.revision)
-            && self.user.as_ref().is_none_or(|user| user.may_change(service))
+            && self.user.as_ref().is_none_or(|user| user.has_service(service))
     }
 
     /// A node's line as the caller gets it, if at all.

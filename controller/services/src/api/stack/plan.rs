@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use controller_api::error::ApiError;
-use controller_api::{access, convert};
+use controller_api::access;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::suggest;
@@ -23,7 +23,7 @@ use proto::v1;
 use proto::v1::stack_change::To;
 use tonic::Status;
 
-use super::{compose, content, describe, folders};
+use super::{compose, content, describe, folders, rights};
 use crate::api::follow::{self, Update};
 use crate::{Context, deploy};
 
@@ -239,6 +239,7 @@ async fn try_out(
         trial.set_up(Command::RemoveService { id: failed.id, at: trial.at })?;
     }
     let mut differences = services(trial, live, wanted)?;
+    rights::check_volumes(trial, live, wanted).await?;
     trial.warnings.extend(port_warning(live, trial.stack, wanted));
     // Only now: the answers tell which paths the hosts have, and the user may mount these.
     let unplaced = wanted.services.clone();
@@ -304,13 +305,10 @@ fn admit(state: &State, caller: &Caller, name: &str, is_removal: bool) -> Result
             "a stack's name must be 1 to 60 characters of a-z, 0-9, \"-\" and \"_\", beginning with a letter or digit",
         ));
     }
-    let refuse = |refusal| Err(ApiError::from(ProposeError::Refused(refusal)).into());
-    if let Some(user) = caller.user(state).filter(|user| !user.services.is_empty()) {
-        return refuse(Refusal::NotAllowed { user: user.name.clone(), object: format!("stack {name}") });
-    }
+    rights::check_stack(state, caller, name)?;
     let busy = state.stack(name).filter(|stack| stack.rollout.is_some() && !is_removal);
     match busy.and_then(|stack| stack.revisions.last()) {
-        Some(last) => refuse(Refusal::StackBusy { stack: name.to_owned(), user: last.user.clone() }),
+        Some(last) => Err(ApiError::from(Refusal::StackBusy { stack: name.to_owned(), user: last.user.clone() }).into()),
         None => Ok(()),
     }
 }
@@ -431,8 +429,8 @@ fn try_services(
         .map_err(about::<ApiError>("service", &name))?;
         let Some(new) = state.service_by_name(&name) else { continue };
         let same_image = old.filter(|old| old.template.digest == new.template.digest);
-        let as_before = same_image.map(|old| convert::spec_to_wire(&old.spec));
-        access::check_spec(live, trial.caller, Some(&convert::spec_to_wire(&new.spec)), as_before)?;
+        access::check_spec(live, trial.caller, &new.spec, same_image.map(|old| &old.spec))?;
+        access::check_image(live, trial.caller, &new.spec, new.template.digest.is_some())?;
         if old.is_some_and(|old| old.template != new.template) {
             restarted.insert(name);
         }
@@ -448,6 +446,7 @@ fn try_services(
     for removal in rollout::removals(&state, trial.stack, wanted, trial.at) {
         controller_core::apply(&mut state, &removal);
     }
+    rights::check_quota(trial, live, &state)?;
     for spec in wanted.services.iter().map(|service| &service.spec) {
         check::check(&trial.context.ca, live, &state, spec).map_err(about("service", &spec.name))?;
     }

@@ -10,7 +10,7 @@ use tonic::metadata::MetadataValue;
 const REASON: &str = "roadstead-reason";
 
 /// Refuses a node whose host runs no controller.
-pub(super) fn check_manager(node: &str, state: &State) -> Result<(), Status> {
+pub(crate) fn check_manager(node: &str, state: &State) -> Result<(), Status> {
     match node.parse().ok().and_then(|id| state.node(&id)) {
         Some(node) if node.is_manager => Ok(()),
         _ => Err(Status::permission_denied(
@@ -21,7 +21,7 @@ pub(super) fn check_manager(node: &str, state: &State) -> Result<(), Status> {
 
 /// The id of the user that the node with this id acts as: the administrator if it is promoted, else the user that lists it,
 /// else the one that lists all nodes.
-pub(super) fn user_of(node: &str, state: &State) -> Result<String, Status> {
+pub(crate) fn user_of(node: &str, state: &State) -> Result<String, Status> {
     let Some(known) = node.parse().ok().and_then(|id| state.node(&id)) else {
         return Err(missing(format!("node {node} is no longer in the cluster; join it again")));
     };
@@ -51,6 +51,6 @@ fn missing(why: String) -> Status {
 }
 
 /// Whether a call was refused because the node has no grant.
-pub(super) fn is_missing(status: &Status) -> bool {
+pub(crate) fn is_missing(status: &Status) -> bool {
     status.metadata().get(REASON).is_some_and(|reason| reason == ErrorReason::NodeNotGranted.as_str_name())
 }

@@ -1,8 +1,10 @@
 //! Users: made, changed and removed by administrators.
 
+use container_spec::pattern;
+
 use crate::{
     event::Event,
-    object::{ADMIN, User},
+    object::{ADMIN, User, UserRole, sign_on::IssuerKind},
     refusal::Refusal,
     spec::SpecError,
     state::State,
@@ -15,6 +17,8 @@ const MAX_RULE_LEN: usize = 4096;
 
 /// The most nodes that one user lists.
 const MAX_NODES: usize = 1024;
+const MAX_STACKS: usize = 256;
+const MAX_TRUSTS: usize = 64;
 
 fn check(state: &State, user: &User) -> Result<(), Refusal> {
     let broken = |field: &str, rule: &str| {
@@ -36,6 +40,7 @@ fn check(state: &State, user: &User) -> Result<(), Refusal> {
     if user.allowed.len() > MAX_SERVICES || !user.allowed.iter().all(is_rule) {
         return Err(broken("allowed", "must be at most 256 rules of at most 4096 bytes"));
     }
+    check_tenancy(state, user).map_err(Refusal::Malformed)?;
     if user.nodes.len() > MAX_NODES {
         return Err(broken("nodes", "must be at most 1024 nodes, or \"*\" for all"));
     }
@@ -53,6 +58,36 @@ fn check(state: &State, user: &User) -> Result<(), Refusal> {
     Ok(())
 }
 
+fn check_tenancy(state: &State, user: &User) -> Result<(), String> {
+    if user.trusts.len() > MAX_TRUSTS {
+        return Err(format!("a user trusts at most {MAX_TRUSTS} sets of claims"));
+    }
+    for trusted in &user.trusts {
+        let issuer = state.sign_on.issuers.get(&trusted.issuer);
+        let issuer = issuer.ok_or_else(|| format!("there is no issuer {:.64?}; add it with `ctl issuer add`", trusted.issuer))?;
+        super::claims::check(issuer.kind, trusted)?;
+        if issuer.kind == IssuerKind::Oidc && !user.services.is_empty() {
+            return Err("people cannot get the rights of a user with --service; use --stack".to_owned());
+        }
+    }
+    let Some(stacks) = &user.stacks else {
+        return user.quota.map_or(Ok(()), |_| Err("only a user with --stack can have a quota".to_owned()));
+    };
+    if !user.services.is_empty() {
+        return Err("a user has either --stack or --service".to_owned());
+    }
+    if stacks.values().chain([&user.role]).any(|role| *role == UserRole::Admin) {
+        return Err("the role admin is for the whole cluster; within a stack, an operator may do everything".to_owned());
+    }
+    if stacks.len() > MAX_STACKS {
+        return Err(format!("a user has at most {MAX_STACKS} stacks; use a prefix, such as 'shop-*'"));
+    }
+    match stacks.keys().find(|stack| stack.len() > 64 || !pattern::is_valid(stack)) {
+        Some(stack) => Err(format!("{stack:.70?} is neither a stack's name nor a prefix with a \"*\"; give each one separately")),
+        None => Ok(()),
+    }
+}
+
 fn named(name: &str) -> String {
     format!("user {name}")
 }
@@ -64,7 +99,7 @@ pub(crate) fn create(state: &mut State, user: &User) -> Result<Vec<Event>, Refus
     }
     state.begin();
     state.put_user(user.clone());
-    Ok(vec![Event::UserChanged(user.id)])
+    Ok([vec![Event::UserChanged(user.id)], super::sign_on::propagate(state)].concat())
 }
 
 /// Puts `user` in the place of the one with its name, whose certificates end with its id if that is another one.
@@ -78,7 +113,7 @@ pub(crate) fn update(state: &mut State, user: &User) -> Result<Vec<Event>, Refus
     state.begin();
     state.users.remove_mut(&id);
     state.put_user(User { created_at, ..user.clone() });
-    Ok(vec![Event::UserChanged(user.id)])
+    Ok([vec![Event::UserChanged(user.id)], super::sign_on::propagate(state)].concat())
 }
 
 pub(crate) fn remove(state: &mut State, name: &str) -> Result<Vec<Event>, Refusal> {
@@ -87,5 +122,5 @@ pub(crate) fn remove(state: &mut State, name: &str) -> Result<Vec<Event>, Refusa
     };
     state.begin();
     state.users.remove_mut(&id);
-    Ok(vec![Event::UserRemoved(id)])
+    Ok([vec![Event::UserRemoved(id)], super::sign_on::propagate(state)].concat())
 }
