@@ -16,6 +16,7 @@ use agent_node::link::Link;
 use agent_overlay::fabric::Fabric;
 use agent_overlay::link::LinkApi;
 use agent_routes::floating::Floating;
+use agent_routes::requests::RequestsApi;
 use agent_routes::router::{self, Router};
 use agent_session::backoff::Backoff;
 use agent_session::duties::Duties;
@@ -87,6 +88,8 @@ impl Cluster {
         self.api.volumes.join(current.clone());
         services = self.api.volumes.transfer_service().add_to(services);
         services = v1::node_link_server::service(LinkApi(self.link.clone())).add_to(services);
+        let requests = RequestsApi(router::client(&self.config.run_dir));
+        services = v1::node_requests_server::service(requests).add_to(services);
         self.fabric.set_api(self.config.listen);
         let told = Arc::new(Notify::new());
         let floating = Floating::default();

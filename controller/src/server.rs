@@ -134,8 +134,12 @@ pub async fn serve(
         ids: ids.clone(),
         nodes: nodes.clone(),
     };
-    let routing =
-        controller_routes::Context { store: store.clone(), ca: ca.clone(), challenges: challenges.clone() };
+    let routing = controller_routes::Context {
+        store: store.clone(),
+        ca: ca.clone(),
+        nodes: nodes.clone(),
+        challenges: challenges.clone(),
+    };
     let registry =
         controller_registry::Context { store: store.clone(), ca: ca.clone(), nodes: nodes.clone() };
     let volumes = controller_volumes::Context {

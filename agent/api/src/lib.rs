@@ -23,6 +23,7 @@ mod reach;
 mod task_logs;
 mod usage;
 mod volume;
+mod volume_files;
 
 use agent_distribution::fetch::Fetcher;
 use agent_engine::Engine;
@@ -254,6 +255,7 @@ pub fn services(api: &Api) -> Routes {
             v1::container_ports_server::service(api.clone()),
             v1::registries_server::service(api.clone()),
             v1::volumes_server::service(api.clone()),
+            v1::volume_files_server::service(api.clone()),
             v1::networks_server::service(api.clone()),
             v1::images_server::service(api.clone()),
             v1::image_trust_server::service(api.clone()),

@@ -14,7 +14,7 @@ const CONTAINERS_ONLY: &str = "roadstead-containers-only";
 /// See the module.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reach {
-    is_limited: bool,
+    pub(super) is_limited: bool,
 }
 
 impl Reach {

@@ -45,6 +45,7 @@ use crate::records::{Durability, Records, Table};
 use agent_base::events::{Events, Subject};
 
 mod archive;
+mod browse;
 mod cluster;
 mod copy;
 mod directory;
@@ -60,6 +61,7 @@ mod slot;
 mod trash;
 
 pub use self::archive::{Archive, merge::Comparison};
+pub use self::browse::{Content, FileEntry};
 pub use self::cluster::{Mark, Role, Stored};
 use self::driver::Store;
 pub use self::error::VolumeError;

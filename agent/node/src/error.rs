@@ -97,9 +97,10 @@ fn volume_code(error: &VolumeError) -> Code {
         VolumeError::InUse { .. } | VolumeError::OfService { .. } | VolumeError::NoQuota { .. } => {
             Code::FailedPrecondition
         }
-        VolumeError::Name(_) | VolumeError::Option { .. } | VolumeError::Subpath { .. } => {
-            Code::InvalidArgument
-        }
+        VolumeError::Name(_)
+        | VolumeError::Option { .. }
+        | VolumeError::Subpath { .. }
+        | VolumeError::Unreadable { .. } => Code::InvalidArgument,
         VolumeError::Driver(agent_engine::storage::Error::NoPlugin(_)) => Code::InvalidArgument,
         VolumeError::OfCluster(_)
         | VolumeError::OnlyCopy(_)

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use tokio::net::UnixStream;
 
 use crate::control::{self, Reply, Request, Status};
-use crate::{Config, Error, Load, Requests};
+use crate::{Config, Error, Load, RecordedRequest, Requests};
 
 /// Talks to the router of this host. Each call uses a connection of its own, and all but [`Client::wake_ups`] take at
 /// most 30 seconds.
@@ -55,6 +55,18 @@ impl Client {
     pub async fn traffic(&self) -> Result<Vec<Requests>, Error> {
         match self.call(&Request::Traffic).await {
             Ok(Reply::Traffic(traffic)) => Ok(traffic),
+            Err(Error::NotRunning(_)) => Ok(Vec::new()),
+            other => Err(refusal(other?)),
+        }
+    }
+
+    /// The latest failed and slow requests of a service, the newest first. An empty `route` means all of its routes.
+    ///
+    /// # Errors
+    /// As [`Client::traffic`].
+    pub async fn recent(&self, service: String, route: String) -> Result<Vec<RecordedRequest>, Error> {
+        match self.call(&Request::Recent { service, route }).await {
+            Ok(Reply::Recent(requests)) => Ok(requests),
             Err(Error::NotRunning(_)) => Ok(Vec::new()),
             other => Err(refusal(other?)),
         }

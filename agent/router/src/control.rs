@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 
 use crate::listener::Port;
-use crate::{Config, Load, Requests};
+use crate::{Config, Load, RecordedRequest, Requests};
 
 /// The largest message: room for about 10,000 certificates.
 const MAX_MESSAGE: u32 = 64 << 20;
@@ -35,6 +35,10 @@ pub(crate) enum Request {
     Confirm,
     Status,
     Traffic,
+    Recent {
+        service: String,
+        route: String,
+    },
     Load,
     /// Answered once there are any. The next such request ends this one.
     WakeUps,
@@ -53,6 +57,7 @@ pub(crate) enum Reply {
     },
     Status(Status),
     Traffic(Vec<Requests>),
+    Recent(Vec<RecordedRequest>),
     Load(BTreeMap<String, Load>),
     WakeUps(BTreeSet<String>),
     Refused(String),

@@ -187,6 +187,9 @@ impl Router {
                 Reply::Done { problems: self.configure(config, BTreeMap::new()).await }
             }
             Ok(Request::Traffic) => Reply::Traffic(self.workers.table.get().traffic.report()),
+            Ok(Request::Recent { service, route }) => {
+                Reply::Recent(self.workers.table.get().traffic.recent(&service, &route))
+            }
             Ok(Request::AddTraffic(traffic)) => {
                 self.workers.table.get().traffic.add(&traffic);
                 Reply::Done { problems: Vec::new() }

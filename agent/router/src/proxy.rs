@@ -128,13 +128,15 @@ async fn answer(
         }
     };
     let routed = Routed { table, route, origin, target, path: if route.strip_prefix { rest } else { path } };
-    let mut pending = Pending::new(exchange, &route.counters);
-    let mut response = match (serve(request, &routed, pending.exchange).await, &route.maintenance_page) {
+    let mut pending = Pending::new(exchange, &route.counters, request.method().clone(), path);
+    let served = serve(request, &routed, pending.exchange).await;
+    pending.outcome.reason = served.as_ref().err().map_or("", |page| page::describe(page).1);
+    let mut response = match (served, &route.maintenance_page) {
         (Ok(response), _) => response,
         (Err(Page::Maintenance | Page::NoTask), Some(html)) => page::maintenance(html.clone()),
         (Err(page), _) => page.into(),
     };
-    pending.status = response.status().as_u16();
+    pending.outcome.status = response.status().as_u16();
     route.response_headers.apply(response.headers_mut());
     response
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::recent::{self, Outcome, Recent, RecordedRequest};
 use crate::{clock, config};
 
 /// The upper bounds of the latency buckets, in seconds. Routers and agents of different versions rely on the same ones.
@@ -71,6 +72,7 @@ struct Counters {
     statuses: [AtomicU64; 5],
     latency_buckets: [AtomicU64; BUCKETS],
     latency_micros: AtomicU64,
+    recent: Recent,
 }
 
 #[derive(Default)]
@@ -124,6 +126,14 @@ impl Traffic {
         report.filter(|requests| !requests.service.is_empty() || requests.count() > 0).collect()
     }
 
+    /// The failed and slow requests of a service, on one route or, if that is empty, on all.
+    pub(crate) fn recent(&self, service: &str, route: &str) -> Vec<RecordedRequest> {
+        let all = self.0.lock();
+        let own =
+            all.iter().filter(|((name, owner), _)| owner == service && (route.is_empty() || name == route));
+        recent::report(own.map(|((name, _), series)| (name.as_str(), &series.counters.recent)))
+    }
+
     /// Adds what the previous router has counted.
     pub(crate) fn add(&self, all: &[Requests]) {
         for requests in all {
@@ -153,13 +163,25 @@ pub(crate) struct RouteCounters {
 }
 
 impl RouteCounters {
-    pub(crate) fn count(&self, reached: &Reached, status: u16, micros: u64) {
-        let service = match reached {
+    fn service(&self, reached: &Reached) -> Option<&(String, Arc<Counters>)> {
+        match reached {
             Reached::Router => None,
             Reached::NoTask => self.services.first(),
             Reached::Service(name) => self.services.iter().find(|(known, _)| **known == **name),
-        };
-        let counters = service.map_or(&self.own, |(_, counters)| counters);
+        }
+    }
+
+    /// Keeps a request if it failed or was slow. One that the router answered is kept with the route's main service.
+    pub(crate) fn record(&self, reached: &Reached, outcome: &Outcome<'_>, duration_ms: u64) {
+        if outcome.is_failed_or_slow(duration_ms)
+            && let Some((_, counters)) = self.service(reached).or(self.services.first())
+        {
+            counters.recent.record(outcome, duration_ms);
+        }
+    }
+
+    pub(crate) fn count(&self, reached: &Reached, status: u16, micros: u64) {
+        let counters = self.service(reached).map_or(&self.own, |(_, counters)| counters);
         let seconds = micros as f64 / 1e6;
         let bucket = LATENCY_BOUNDS.iter().take_while(|bound| seconds > **bound).count();
         counters.statuses[usize::from(status / 100).clamp(1, 5) - 1].fetch_add(1, Relaxed);

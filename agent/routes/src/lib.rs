@@ -2,4 +2,5 @@
 #![forbid(unsafe_code)]
 
 pub mod floating;
+pub mod requests;
 pub mod router;

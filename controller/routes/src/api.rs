@@ -1,4 +1,5 @@
 //! The calls with which users list routes and change their settings.
 
 pub mod floating;
+mod requests;
 pub(crate) mod route;

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 
 use controller_api::Feature;
 use controller_ca::Ca;
+use controller_ca::node_client::NodeClients;
 use controller_consensus::store::Store;
 use proto::v1;
 
@@ -22,6 +23,8 @@ pub struct Context {
     pub store: Store,
     /// Issues certificates, and encrypts secrets for the Raft log.
     pub ca: Ca,
+    /// Connections to the agents.
+    pub nodes: NodeClients,
     /// The ACME challenges that each router has received.
     pub challenges: Acknowledgements,
 }
@@ -29,10 +32,13 @@ pub struct Context {
 /// The gRPC services and loops of this feature, for the controller to run.
 pub fn feature(context: &Context, dns_hook: Option<PathBuf>) -> Feature {
     Feature {
-        services: [v1::routes_server::service(context.clone())]
-            .into_iter()
-            .chain(api::floating::services(context))
-            .collect(),
+        services: [
+            v1::routes_server::service(context.clone()),
+            v1::requests_server::service(context.clone()),
+        ]
+        .into_iter()
+        .chain(api::floating::services(context))
+        .collect(),
         loops: vec![Box::pin(certificates::run(
             context.store.clone(),
             context.ca.clone(),

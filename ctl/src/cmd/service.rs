@@ -16,6 +16,7 @@ pub(super) mod ps;
 mod publish;
 mod rebalance;
 mod remove;
+mod requests;
 mod rollback;
 mod route;
 pub(crate) mod run;
@@ -59,6 +60,8 @@ pub enum Command {
     Ps(ps::Args),
     /// Even out a service's tasks across nodes, for example after new nodes have joined
     Rebalance(rebalance::Args),
+    /// List the latest requests to a service's routes that got a 5xx, or took a second or longer
+    Requests(requests::Args),
     /// List the revisions that a service can be rolled back to
     Revisions(rollback::RevisionsArgs),
     /// Roll back a service to an earlier revision
@@ -91,6 +94,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Promote(args) => Box::pin(promote::run(global, args)).await,
         Command::Ps(args) => ps::run(global, args).await,
         Command::Rebalance(args) => rebalance::run(global, args).await,
+        Command::Requests(args) => requests::run(global, args).await,
         Command::Revisions(args) => rollback::revisions(global, args).await,
         Command::Rollback(args) => rollback::run(global, args).await,
         Command::Routes(args) => route::run(global, args).await,

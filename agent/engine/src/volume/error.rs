@@ -65,6 +65,16 @@ pub enum VolumeError {
         /// What is wrong.
         reason: String,
     },
+    /// A file in it cannot be read.
+    #[error("cannot read {path:?} in volume {name}: {reason}")]
+    Unreadable {
+        /// The volume.
+        name: String,
+        /// The path in it.
+        path: String,
+        /// What is wrong.
+        reason: String,
+    },
     /// The host refused.
     #[error("{action} {}: {source}", path.display())]
     Host {

@@ -94,7 +94,7 @@ fn in_words(error: &std::io::Error) -> String {
     }
 }
 
-fn is_mounted(of: &Path, data: &Path) -> Result<bool, VolumeError> {
+pub(super) fn is_mounted(of: &Path, data: &Path) -> Result<bool, VolumeError> {
     use std::os::unix::fs::MetadataExt;
     let device = |path: &Path| {
         std::fs::symlink_metadata(path).map(|found| found.dev()).map_err(|error| host("look at", path, error))

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use http::{HeaderValue, Request, header};
+use http::{HeaderValue, Method, Request, header};
 
 use super::forwarded::Origin;
 use crate::access_log::{Entry, Log, text};
 use crate::clock;
 use crate::connection::{Connection, Interim};
+use crate::recent::Outcome;
 use crate::traffic::{Reached, RouteCounters};
 
 /// The status of a request whose client left before the response, as in nginx.
@@ -82,19 +83,28 @@ impl Drop for Exchange {
 /// A request that waits for its response. It is counted when this is dropped, so also if its client leaves.
 pub(super) struct Pending<'a> {
     pub(super) exchange: &'a mut Exchange,
-    pub(super) status: u16,
+    pub(super) outcome: Outcome<'a>,
     counters: &'a RouteCounters,
     began_at: u64,
 }
 
 impl<'a> Pending<'a> {
-    pub(super) fn new(exchange: &'a mut Exchange, counters: &'a RouteCounters) -> Self {
-        Self { exchange, status: CLIENT_LEFT, counters, began_at: clock::nanos() }
+    pub(super) fn new(
+        exchange: &'a mut Exchange,
+        counters: &'a RouteCounters,
+        method: Method,
+        path: &'a str,
+    ) -> Self {
+        let outcome =
+            Outcome { method, path, status: CLIENT_LEFT, reason: "The client left before the response." };
+        Self { exchange, outcome, counters, began_at: clock::nanos() }
     }
 }
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        self.counters.count(&self.exchange.reached, self.status, (clock::nanos() - self.began_at) / 1000);
+        let micros = (clock::nanos() - self.began_at) / 1000;
+        self.counters.record(&self.exchange.reached, &self.outcome, micros / 1000);
+        self.counters.count(&self.exchange.reached, self.outcome.status, micros);
     }
 }

@@ -219,6 +219,13 @@ const EXAMPLES: &[Examples] = &[
          ctl service promote web",
     ),
     of(
+        &["service requests"],
+        "# See which requests failed or were slow
+         ctl service requests web
+         # Only those of one route
+         ctl service requests --route shop.example.com/api web",
+    ),
+    of(
         &["service scale"],
         "# Scale two services
          ctl service scale web=10 worker=2",

@@ -6,7 +6,7 @@ use super::steps::STEPS;
 
 /// The last words of commands that change nothing.
 const READ_ONLY_VERBS: &str = "can completion dashboard df diff docker-env du events explain export history images info inspect logs ls plan port ps \
-                     revisions routes save services show snapshots stats status support tags top trash version wait";
+                     requests revisions routes save services show snapshots stats status support tags top trash version wait";
 
 /// A reason, and the commands that it holds for.
 const LEFT_OUT: [(&str, &str); 10] = [
