@@ -198,6 +198,9 @@ pub enum Command {
     /// Manage users and their access to the cluster
     #[command(subcommand)]
     User(cmd::user::Command),
+    /// Manage the providers of single sign-on
+    #[command(subcommand)]
+    Issuer(cmd::issuer::Command),
     /// Show the audit log of the cluster
     #[command(subcommand)]
     Audit(cmd::audit::Command),

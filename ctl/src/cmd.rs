@@ -20,6 +20,7 @@ pub mod inspect;
 mod lines;
 mod listing;
 pub mod logging;
+pub mod issuer;
 pub mod login;
 pub mod network;
 pub mod node;
@@ -76,4 +77,9 @@ pub(crate) fn agent_socket(global: &Global) -> Result<std::path::PathBuf, Comman
 /// A client for the containers and images of [`host`].
 pub(crate) async fn agent(global: &Global) -> Result<client::Node, CommandError> {
     Target::from(global).agent().await
+}
+
+/// The command line is wrong.
+fn usage(message: impl Into<String>) -> CommandError {
+    CommandError::new(crate::error::Kind::Usage, message)
 }

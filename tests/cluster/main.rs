@@ -23,6 +23,8 @@ mod scaling;
 mod service_images;
 mod service_logs;
 mod services;
+mod shell;
+mod teams;
 mod terminal;
 mod transcript;
 mod two_nodes;

@@ -13,8 +13,8 @@ use controller_core::{INGRESS, PublishedPort, ServiceNetwork, ServiceSpec, State
 
 /// Lower ports are those of the hosts' own servers, and of the routers.
 const FIRST_FREE_PORT: u16 = 1024;
-/// Those of controllers, agents and the overlay, also as Swarm has them.
-const CLUSTER_PORTS: [u16; 8] = [2375, 2376, 2377, 4789, 4790, 7443, 7444, 7946];
+/// Those of controllers, agents, the dashboard and the overlay, also as Swarm has them.
+const CLUSTER_PORTS: [u16; 9] = [2375, 2376, 2377, 4789, 4790, 7443, 7444, 7480, 7946];
 /// Every agent has it.
 pub const DEMO_IMAGE: &str = "roadstead/hello";
 

@@ -114,6 +114,27 @@ pub async fn controller(context: &Context) -> Result<Channel, CommandError> {
     retry::first(&addresses(context)?).await.map_err(|why| unreachable(context, &why))
 }
 
+/// Connects without a client certificate, to log in. The cluster is known by the SHA-256 of its root certificate, or else
+/// by the context's root.
+///
+/// # Errors
+/// [`Kind::Unavailable`] when no controller of that cluster answers.
+pub async fn anonymous(context: &Context, root_hash: Option<[u8; 32]>) -> Result<Channel, CommandError> {
+    let mut tls = ClientTlsConfig::new().domain_name(CONTROLLER_NAME);
+    if root_hash.is_none() {
+        let root = crate::input::read_text(&context.root).map_err(|error| CommandError::file(&context.root, &error))?;
+        tls = tls.ca_certificate(Certificate::from_pem(root));
+    }
+    let addresses = endpoints(context, |endpoint| match root_hash {
+        Some(hash) => endpoint.tls_config_with_verifier(tls.clone(), pinned_root::verifier(hash)),
+        None => endpoint.tls_config(tls.clone()),
+    })?;
+    retry::first(&addresses).await.map_err(|why| {
+        CommandError::new(Kind::Unavailable, format!("cannot reach a controller of that cluster ({why})"))
+            .hint("check the address, and the value of --root, which an administrator sees in:  ctl issuer ls")
+    })
+}
+
 fn unreachable(context: &Context, why: &str) -> CommandError {
     let is_here = |address: &String| address.starts_with("127.") || address.starts_with("localhost:");
     let error = CommandError::new(Kind::Unavailable, format!("cannot reach a controller ({why})"));
@@ -125,9 +146,13 @@ fn unreachable(context: &Context, why: &str) -> CommandError {
 
 fn addresses(context: &Context) -> Result<Vec<retry::Address>, CommandError> {
     let tls = client_tls(context)?;
+    endpoints(context, |endpoint| endpoint.tls_config(tls.clone()))
+}
+
+fn endpoints(context: &Context, with_tls: impl Fn(Endpoint) -> Result<Endpoint, tonic::transport::Error>) -> Result<Vec<retry::Address>, CommandError> {
     let resolve = |address: &String| -> Result<retry::Address, CommandError> {
         let endpoint = Endpoint::from_shared(format!("https://{address}"))
-            .and_then(|endpoint| endpoint.tls_config(tls.clone()))
+            .and_then(&with_tls)
             .map_err(|error| {
                 CommandError::new(Kind::Environment, format!("controller address {address}: {error}"))
             })?

@@ -150,6 +150,7 @@ impl From<Status> for CommandError {
             Code::PermissionDenied if error.reason == Some(Reason::RoleTooLow) => {
                 error.hint("an administrator can change that:  ctl user role NAME ROLE")
             }
+            Code::Unauthenticated if error.reason == Some(Reason::SessionEnded) => error.hint("log in again:  ctl context login"),
             Code::Unauthenticated => {
                 error.hint("the context's certificate was refused; an administrator can issue a new one:  ctl user rekey NAME --out DIR")
             }

@@ -1,6 +1,7 @@
-//! `ctl context`: the clusters that this user knows, in the context file. Nothing here talks to any of them.
+//! `ctl context`: the clusters that this user knows, in the context file. Only `login` talks to one.
 
 pub(super) mod archive;
+pub(super) mod login;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -22,6 +23,10 @@ use crate::ssh::{self, Destination};
 pub enum Command {
     /// Create a context for a cluster; the first one becomes the current context
     Create(CreateArgs),
+    /// Log in to a cluster by single sign-on, as a person or as a CI job, and make it the current context
+    Login(login::Args),
+    /// End the login of the context in use, with its open shells, dashboard links and registry token
+    Logout,
     /// List contexts
     #[command(visible_alias = "list")]
     Ls {
@@ -235,11 +240,13 @@ struct Details<'c> {
     clippy::too_many_lines,
     reason = "one short arm for each command, between loading and saving the file"
 )]
-pub fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
+pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let path = path()?;
     let mut config = Config::load(&path)?;
     let in_use = global.context.clone().unwrap_or_else(|| config.current.clone());
     match command {
+        Command::Login(args) => Box::pin(login::log_in(&config, &in_use, args)).await?,
+        Command::Logout => login::log_out(global).await?,
         Command::DockerEnv => {
             let host = match config.ssh(global.context.as_deref())?.filter(|_| global.agent_socket.is_none())
             {

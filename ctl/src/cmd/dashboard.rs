@@ -14,6 +14,7 @@ use proto::v1::dashboard_client::DashboardClient;
 use tokio::net::TcpListener;
 use tonic::Code;
 
+pub(super) use self::login::launch;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format};

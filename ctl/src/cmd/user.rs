@@ -1,91 +1,44 @@
 //! `ctl user`: who may use the cluster. The key of a new user is made here and never leaves this machine; the cluster
 //! signs a certificate for it.
 
-mod bundle;
+pub(super) mod bundle;
+mod rights;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use proto::v1::users_client::UsersClient;
-use proto::v1::{
-    CheckUserRequest, CreateUserRequest, ListUsersRequest, RemoveUserRequest, RenewUserRequest,
-    UpdateUserRequest, User,
-};
+use proto::v1::{CheckUserRequest, CreateUserRequest, ListUsersRequest, RemoveUserRequest, RenewUserRequest, Tenancy, UpdateUserRequest, User};
 use serde::Serialize;
 
 use self::bundle::Bundle;
 use crate::context::Config;
-use crate::error::CommandError;
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Row, time};
+use ctl_client::view::user as shown;
 
 /// Manage users and their access to the cluster
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Create a user and write their credentials to a directory
-    Create {
-        /// Role of the user: viewer (read-only), operator (can also change services, networks, secrets and
-        /// configs) or admin (full access)
-        #[arg(long, value_name = "ROLE", default_value = "viewer")]
-        role: String,
-        /// Allow the user to change and read the logs of only these services: a name,
-        /// or a prefix followed by "*"
-        #[arg(long = "service", value_name = "PATTERN")]
-        services: Vec<String>,
-        /// Allow the user's services this access to the host, or a viewer to see environment values (env);
-        /// see `ctl user allow` for the rules
-        #[arg(long = "allow", value_name = "RULE")]
-        allowed: Vec<String>,
-        /// Let the Docker socket of this node act as the user in `docker service`, `docker stack` and the
-        /// other Swarm commands; "*" for all nodes
-        #[arg(long = "docker-socket", value_name = "NODE")]
-        nodes: Vec<String>,
-        /// Days until the certificate expires, at most 365
-        #[arg(long, default_value_t = 90, value_name = "DAYS")]
-        days: u32,
-        /// Directory to write the credentials to, which must not exist yet, or - for standard output. Optional with --docker-socket
-        #[arg(long, value_name = "DIR", required_unless_present = "nodes")]
-        out: Option<PathBuf>,
-        /// User name; may contain a-z, 0-9, "-", "_", "." and "@"
-        name: String,
-    },
+    Create(CreateArgs),
     /// List users
     Ls,
-    /// Change the role of a user
-    Role {
-        /// Allow the user to change and read the logs of only these services; omitting this option
-        /// removes any such restriction
-        #[arg(long = "service", value_name = "PATTERN")]
-        services: Vec<String>,
-        /// User name
-        name: String,
-        /// New role: viewer, operator or admin
-        role: String,
-    },
-    /// Set what access to the host a user's services may have, replacing the previous rules
-    Allow {
-        /// User name
-        name: String,
-        /// Rules such as mount=/srv/data, device=/dev/fuse, capability=NET_ADMIN, network=host or privileged;
-        /// a trailing "*" is a wildcard. With no rules, nothing is allowed. node-label=KEY=VALUE restricts the
-        /// user's services to nodes with that label; env lets a viewer see the values of environment variables
-        #[arg(value_name = "RULE")]
-        rules: Vec<String>,
-    },
-    /// Set the nodes whose Docker socket acts as a user in Swarm commands, replacing the previous list
-    DockerSocket {
-        /// User name
-        name: String,
-        /// Node names, or "*" for all nodes that no other user lists. With no nodes, the grant is revoked
-        #[arg(value_name = "NODE")]
-        nodes: Vec<String>,
-    },
-    /// Check whether a user may change a service, and show the reason if not
+    /// The commands that change a user's rights.
+    #[command(flatten)]
+    Change(rights::Change),
+    /// Check whether a user may do something, and show why
     Can {
         /// User name
         name: String,
-        /// Service name
-        service: String,
+        /// read, logs, env, use, change, exec or restore. Alone, the name of a service to change
+        action: String,
+        /// stack, service, network, secret, config, volume or image
+        #[arg(requires = "object")]
+        kind: Option<String>,
+        /// Its name
+        object: Option<String>,
     },
     /// Replace a user's keys; the old ones are revoked immediately
     Rekey {
@@ -112,6 +65,41 @@ pub enum Command {
     },
 }
 
+/// Create a user and write their credentials to a directory
+#[derive(Debug, clap::Args)]
+pub struct CreateArgs {
+        /// Role of the user: viewer (read-only), operator (can also change services, networks, secrets and
+        /// configs) or admin (full access)
+        #[arg(long, value_name = "ROLE", default_value = "viewer")]
+        role: String,
+        /// Restrict the user to this stack: a name, or a prefix followed by "*". STACK=viewer makes it read-only
+        #[arg(long = "stack", value_name = "STACK[=ROLE]", conflicts_with = "services")]
+        stacks: Vec<String>,
+        /// Allow the user to change and read the logs of only these services: a name,
+        /// or a prefix followed by "*"
+        #[arg(long = "service", value_name = "PATTERN")]
+        services: Vec<String>,
+        /// Allow the user's services this access to the host, or a viewer to see environment values (env);
+        /// see `ctl user allow` for the rules
+        #[arg(long = "allow", value_name = "RULE")]
+        allowed: Vec<String>,
+        /// Let the Docker socket of this node act as the user in `docker service`, `docker stack` and the
+        /// other Swarm commands; "*" for all nodes
+        #[arg(long = "docker-socket", value_name = "NODE")]
+        nodes: Vec<String>,
+        /// Days until the certificate expires, at most 365
+        #[arg(long, default_value_t = 90, value_name = "DAYS")]
+        days: u32,
+        /// Directory to write the credentials to, which must not exist yet, or - for standard output. Optional with --docker-socket
+        #[arg(long, value_name = "DIR", required_unless_present_any = ["nodes", "no_bundle"])]
+        out: Option<PathBuf>,
+        /// Write no credentials: the user is for single sign-on (ctl user trust)
+        #[arg(long, conflicts_with = "out")]
+        no_bundle: bool,
+        /// User name; may contain a-z, 0-9, "-", "_", "." and "@"
+        name: String,
+}
+
 #[derive(Debug, Serialize)]
 struct UserRow {
     name: String,
@@ -120,29 +108,31 @@ struct UserRow {
     allowed: Vec<String>,
     docker_sockets: Vec<String>,
     created: String,
+    /// `None`: the whole cluster.
+    stacks: Option<Vec<String>>,
+    quota: Vec<String>,
+    sign_on: Vec<String>,
+    #[serde(skip)]
+    stacks_cell: String,
 }
 
 impl From<User> for UserRow {
     fn from(user: User) -> Self {
-        let created = time::rfc3339(user.created_at_ms);
-        let User { name, role, services, allowed, nodes, .. } = user;
-        Self { name, role, services, allowed, docker_sockets: nodes, created }
+        Self {
+            created: time::rfc3339(user.created_at_ms), stacks: shown::stacks(&user), stacks_cell: shown::stacks_cell(&user), quota: shown::quota(&user), sign_on: shown::sign_on(&user),
+            name: user.name, role: user.role, services: user.services, allowed: user.allowed, docker_sockets: user.nodes,
+        }
     }
 }
 
 impl Row for UserRow {
     fn headings() -> Vec<&'static str> {
-        vec!["NAME", "ROLE", "SERVICES", "CREATED", "DOCKER SOCKETS"]
+        vec!["NAME", "ROLE", "SERVICES", "CREATED", "DOCKER SOCKETS", "STACKS", "RULES", "QUOTA", "SIGN-ON"]
     }
     fn cells(&self) -> Vec<String> {
-        let services = if self.services.is_empty() { "all".to_owned() } else { self.services.join(", ") };
-        vec![
-            self.name.clone(),
-            self.role.clone(),
-            services,
-            self.created.clone(),
-            self.docker_sockets.join(", "),
-        ]
+        let services = if self.services.is_empty() && self.stacks.is_none() { "all".to_owned() } else { self.services.join(", ") };
+        let stacks = if self.services.is_empty() { self.stacks_cell.clone() } else { String::new() };
+        vec![self.name.clone(), self.role.clone(), services, self.created.clone(), self.docker_sockets.join(", "), stacks, self.allowed.join(" "), self.quota.join(" "), self.sign_on.join("; ")]
     }
 }
 
@@ -150,41 +140,23 @@ impl Row for UserRow {
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let mut client = UsersClient::new(super::controller(global).await?);
     match command {
-        Command::Create { role, services, allowed, nodes, days, out, name } => {
-            let user = User { name, role, services, allowed, nodes, ..User::default() };
-            create(global, &mut client, user, days, out.as_deref()).await?;
-        }
-        Command::DockerSocket { name, nodes } => {
-            let user = Some(User { nodes: nodes.clone(), ..find(&mut client, &name).await? });
-            let request = UpdateUserRequest { user, ..UpdateUserRequest::default() };
-            check_granted(&nodes, client.update_user(request).await?.into_inner().user)?;
-        }
+        Command::Create(args) => create(global, &mut client, args).await?,
+        Command::Change(change) => rights::change(&mut client, change).await?,
         Command::Ls => {
             let users = client.list_users(ListUsersRequest {}).await?.into_inner().users;
             output::list(global.output, &users.into_iter().map(UserRow::from).collect::<Vec<_>>());
         }
-        Command::Role { services, name, role } => {
-            let known = find(&mut client, &name).await?;
-            let user = Some(User { role, services, ..known });
-            client.update_user(UpdateUserRequest { user, ..UpdateUserRequest::default() }).await?;
+        Command::Can { name, action, kind: Some(kind), object: Some(object) } => {
+            check_knows_teams(global).await?;
+            can(&mut client, CheckUserRequest { user: name, service: object, action, kind }).await?;
         }
-        Command::Allow { name, rules } => {
-            let user = Some(User { allowed: rules, ..find(&mut client, &name).await? });
-            client.update_user(UpdateUserRequest { user, ..UpdateUserRequest::default() }).await?;
-        }
-        Command::Can { name, service } => {
-            let request = CheckUserRequest { user: name.clone(), service: service.clone() };
-            let reasons = client.check_user(request).await?.into_inner().reasons;
-            if !reasons.is_empty() {
-                let text = format!("user {name} may not change service {service}: {}", reasons.join("; "));
-                return Err(CommandError::new(crate::error::Kind::Denied, text));
-            }
-            output::line(&format!("user {name} may change service {service}"));
+        Command::Can { name, action: service, .. } => {
+            can(&mut client, CheckUserRequest { user: name, service, action: "change".into(), kind: "service".into() }).await?;
         }
         Command::Rekey { days, out, name } => {
             let bundle = Bundle::new(&out)?;
             let user = Some(find(&mut client, &name).await?);
-            let request = UpdateUserRequest { user, csr_der: bundle.request()?, days };
+            let request = UpdateUserRequest { user, csr_der: bundle.request()?, days, expected: None };
             let chain = client.update_user(request).await?.into_inner().chain_der;
             hand_over(global, &bundle, &chain)?;
         }
@@ -197,25 +169,52 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             output::line(&context.cert.display().to_string());
         }
         Command::Rm { names } => {
+            let users = client.list_users(ListUsersRequest {}).await?.into_inner().users;
             for name in names {
                 client.remove_user(RemoveUserRequest { name: name.clone() }).await?;
                 output::line(&name);
+                if let Some(person) = users.iter().find(|user| user.name == name && !user.issuer.is_empty()) {
+                    output::warnings(&[format!("{name} is logged out, but can log in again until you also remove their access at {}", person.issuer)]);
+                }
             }
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-async fn create(
-    global: &Global,
-    client: &mut UsersClient,
-    user: User,
-    days: u32,
-    out: Option<&Path>,
-) -> Result<(), CommandError> {
-    let name = user.name.clone();
-    let nodes = user.nodes.clone();
-    let bundle = out.map(Bundle::new).transpose()?;
+async fn can(client: &mut UsersClient, request: CheckUserRequest) -> Result<(), CommandError> {
+    let verdict = client.check_user(request.clone()).await?.into_inner();
+    let CheckUserRequest { user, service: name, action, kind } = request;
+    let verb = match action.as_str() {
+        "logs" => "read the logs of",
+        "env" => "read the variables of",
+        "exec" => "enter",
+        other => other,
+    };
+    if !verdict.reasons.is_empty() {
+        return Err(CommandError::new(Kind::Denied, format!("user {user} may not {verb} {kind} {name}: {}", verdict.reasons.join("; "))));
+    }
+    output::line(&format!("user {user} may {verb} {kind} {name}"));
+    if !verdict.allowed_by.is_empty() {
+        output::note(&format!("because {}", verdict.allowed_by));
+    }
+    Ok(())
+}
+
+/// An older leader would ignore a user's stacks, and create one for the whole cluster.
+async fn check_knows_teams(global: &Global) -> Result<(), CommandError> {
+    super::issuer::list(global).await.map(drop)
+}
+
+async fn create(global: &Global, client: &mut UsersClient, args: CreateArgs) -> Result<(), CommandError> {
+    let CreateArgs { role, stacks, services, allowed, nodes, days, out, no_bundle: _, name } = args;
+    let mut tenancy = Tenancy::default();
+    if !stacks.is_empty() {
+        rights::add_stacks(&mut tenancy, &role, &stacks)?;
+        check_knows_teams(global).await?;
+    }
+    let user = User { name: name.clone(), role, services, allowed, nodes: nodes.clone(), tenancy: Some(tenancy), ..User::default() };
+    let bundle = out.as_deref().map(Bundle::new).transpose()?;
     let csr_der = bundle.as_ref().map(Bundle::request).transpose()?.unwrap_or_default();
     let made = client.create_user(CreateUserRequest { user: Some(user), csr_der, days }).await?.into_inner();
     match bundle {
@@ -231,12 +230,12 @@ fn check_granted(asked: &[String], stored: Option<User>) -> Result<(), CommandEr
         return Ok(());
     }
     let text = "no Docker socket was granted: the controller runs an earlier version";
-    Err(CommandError::new(crate::error::Kind::Environment, text).hint("upgrade the controllers first"))
+    Err(CommandError::new(Kind::Environment, text).hint("upgrade the controllers first"))
 }
 
 async fn find(client: &mut UsersClient, name: &str) -> Result<User, CommandError> {
     let users = client.list_users(ListUsersRequest {}).await?.into_inner().users;
-    let not_found = || CommandError::new(crate::error::Kind::NotFound, format!("there is no user {name:?}"));
+    let not_found = || CommandError::new(Kind::NotFound, format!("there is no user {name:?}"));
     users.into_iter().find(|user| user.name == name).ok_or_else(not_found)
 }
 

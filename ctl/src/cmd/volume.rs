@@ -23,6 +23,7 @@ use std::process::ExitCode;
 use proto::v1::GetVolumeRequest;
 use proto::v1::volumes_client::VolumesClient;
 
+use super::usage;
 use crate::context::Config;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
@@ -141,6 +142,3 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 }
 
 /// A wrong command line.
-fn usage(message: impl Into<String>) -> CommandError {
-    CommandError::new(Kind::Usage, message)
-}

@@ -31,8 +31,9 @@ addEventListener("popstate", () => location.hash || location.reload());
 const showKeys = () => /** @type {HTMLDialogElement} */ (byId("keys")).showModal();
 on("click", "#help", showKeys);
 on("click", "#logout", async () => {
-  await fetch("/session", { method: "DELETE" });
-  location.assign("/login");
+  const response = await fetch("/session", { method: "DELETE" });
+  if (response.ok) location.assign("/login");
+  else alert(`You are still logged in. ${await response.text()}`);
 });
 
 /** @param {number} step */

@@ -32,6 +32,24 @@ pub trait Sessions: Send + Sync + 'static {
     /// The connection of the user with that cookie; `None` if it is not valid, or no longer. It must be cheap: it is
     /// called for each request, and each second for each open WebSocket.
     async fn connect(&self, cookie: &str) -> Option<Connection>;
+
+    /// Makes a cookie invalid, wherever there are copies of it.
+    async fn log_out(&self, cookie: &str) -> Result<(), Status>;
+
+    /// The names of the providers of single sign-on.
+    fn providers(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Begins a login at one of them.
+    async fn begin_sign_on(&self, _: proto::v1::BeginLoginRequest) -> Result<proto::v1::BeginLoginResponse, Status> {
+        Err(Status::not_found("this dashboard has no single sign-on"))
+    }
+
+    /// Exchanges the provider's answer for a cookie's value.
+    async fn finish_sign_on(&self, _: proto::v1::LogInRequest) -> Result<String, Status> {
+        Err(Status::not_found("this dashboard has no single sign-on"))
+    }
 }
 
 /// What one user sees, under that user's own role.

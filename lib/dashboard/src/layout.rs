@@ -58,7 +58,7 @@ pub(crate) fn bare(title: &str, script: &str, body: &Markup) -> Markup {
     }
 }
 
-pub(crate) fn login(site: &Site) -> Markup {
+pub(crate) fn login(site: &Site, providers: &[String], refusal: &str) -> Markup {
     bare(
         "Log in",
         "login.js",
@@ -66,8 +66,14 @@ pub(crate) fn login(site: &Site) -> Markup {
             main.login {
                 img src=(assets::url("logo.svg")) alt="" width="44" height="44";
                 h1 { "Log in to Roadstead" }
-                p #refusal.notice.bad role="alert" {}
-                p.muted { "There is no password. This command gives you a link that works once:" }
+                p #refusal.notice.bad role="alert" { (refusal) }
+                @for name in providers {
+                    p { a.button.provider href={ "/login/with/" (name) } { "Log in with " (name) } }
+                }
+                p.muted {
+                    @if providers.is_empty() { "There is no password. This" } @else { "Or this" }
+                    " command gives you a link that works once:"
+                }
                 (ui::command(&site.login_command))
             }
         },

@@ -23,6 +23,6 @@ mod view;
 
 pub use format::shell;
 pub use host::{Connection, Engine, Sessions, Site, Transport};
-pub use server::router;
+pub use server::{CALLBACK_PATH, router};
 
 type Result<T, E = tonic::Status> = std::result::Result<T, E>;

@@ -1,5 +1,7 @@
 //! The HTTP routes, and who may use them: only the dashboard's own origin, and only with a valid cookie.
 
+mod sign_on;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +18,8 @@ use tokio::sync::Semaphore;
 use crate::url::Url;
 use crate::view::View;
 use crate::{Connection, Sessions, Site, action, assets, layout, live, page, terminal, ui};
+
+pub use self::sign_on::CALLBACK_PATH;
 
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 /// The only body is a login code.
@@ -45,6 +49,10 @@ impl App {
         if self.is_https() { "__Host-roadstead=" } else { "roadstead=" }
     }
 
+    fn login_page(&self, refusal: &str) -> Html<String> {
+        Html(layout::login(&self.site, &self.sessions.providers(), refusal).0)
+    }
+
     fn is_https(&self) -> bool {
         self.site.origin.starts_with("https:")
     }
@@ -56,6 +64,8 @@ pub fn router(site: Site, sessions: Arc<dyn Sessions>) -> Router {
     Router::new()
         .route("/assets/{version}/{name}", get(assets::serve))
         .route("/login", get(login_page).post(log_in))
+        .route("/login/with/{provider}", get(sign_on::begin))
+        .route(CALLBACK_PATH, get(sign_on::finish))
         .route("/session", get(async |_: Visitor| StatusCode::NO_CONTENT).delete(log_out))
         .route("/plan/{action}", get(plan))
         .route("/apply/{action}", post(apply))
@@ -118,18 +128,22 @@ impl FromRequestParts<Arc<App>> for Visitor {
     type Rejection = (StatusCode, Html<String>);
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Self::Rejection> {
-        let refusal = || (StatusCode::UNAUTHORIZED, Html(layout::login(&app.site).0));
-        let cookie = (parts.headers.get_all(header::COOKIE).iter())
-            .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
-            .find_map(|pair| str::from_utf8(pair).ok()?.trim().strip_prefix(app.cookie_prefix()))
-            .ok_or_else(refusal)?;
+        let refusal = || (StatusCode::UNAUTHORIZED, app.login_page(""));
+        let cookie = cookie(&parts.headers, app.cookie_prefix()).ok_or_else(refusal)?;
         let connection = app.sessions.connect(cookie).await.ok_or_else(refusal)?;
         Ok(Self { cookie: cookie.to_owned(), connection, url: Url::from(&parts.uri) })
     }
 }
 
+/// The value of the cookie that begins with `NAME=`.
+fn cookie<'a>(headers: &'a http::HeaderMap, prefix: &str) -> Option<&'a str> {
+    (headers.get_all(header::COOKIE).iter())
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
+        .find_map(|pair| str::from_utf8(pair).ok()?.trim().strip_prefix(prefix))
+}
+
 async fn login_page(State(app): State<Arc<App>>) -> Html<String> {
-    Html(layout::login(&app.site).0)
+    app.login_page("")
 }
 
 async fn log_in(State(app): State<Arc<App>>, code: String) -> Response {
@@ -139,8 +153,11 @@ async fn log_in(State(app): State<Arc<App>>, code: String) -> Response {
     }
 }
 
-async fn log_out(State(app): State<Arc<App>>) -> impl IntoResponse {
-    (StatusCode::NO_CONTENT, app.set_cookie(""))
+async fn log_out(State(app): State<Arc<App>>, headers: http::HeaderMap) -> Response {
+    match app.sessions.log_out(cookie(&headers, app.cookie_prefix()).unwrap_or_default()).await {
+        Ok(()) => (StatusCode::NO_CONTENT, app.set_cookie("")).into_response(),
+        Err(status) => (StatusCode::SERVICE_UNAVAILABLE, ui::reason(&status)).into_response(),
+    }
 }
 
 async fn show(visitor: Visitor) -> impl IntoResponse {

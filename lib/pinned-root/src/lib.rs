@@ -1,5 +1,5 @@
-//! Recognises a cluster by the hash in a join token, for an agent or a controller that joins and has no root certificate
-//! yet. The server's chain must contain a root with that hash, and its certificate must be valid under exactly that root.
+//! Recognises a cluster by the hash in a join token, for a host that joins or a user who logs in, and has no root
+//! certificate yet. The server's chain must contain a root with that hash, and its certificate must be valid under exactly that root.
 #![forbid(unsafe_code)]
 
 use std::sync::Arc;
@@ -22,10 +22,14 @@ pub struct WrongRoot;
 /// Starts the configuration of a TLS 1.3 client that trusts only the root whose DER form has this SHA-256.
 pub fn client(hash: [u8; 32]) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = Arc::new(PinnedRoot { hash, provider: Arc::clone(&provider) });
     let builder =
         ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13])?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier(hash)))
+}
+
+/// The verifier of [`client`], for a TLS configuration that a library makes.
+pub fn verifier(hash: [u8; 32]) -> Arc<dyn ServerCertVerifier> {
+    Arc::new(PinnedRoot { hash, provider: Arc::new(rustls::crypto::ring::default_provider()) })
 }
 
 #[derive(Debug)]

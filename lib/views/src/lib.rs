@@ -25,6 +25,7 @@ pub mod stack;
 pub mod status;
 pub mod time;
 mod usage;
+pub mod user;
 pub mod volume;
 
 pub use container::{ContainerRow, EventRow, ProcessRow, SizedContainerRow};

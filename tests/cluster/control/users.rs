@@ -170,7 +170,7 @@ fn an_operator_enters_ordinary_containers_and_others_when_allowed() {
     };
     assert!(enters("plain").status.success(), "{}", programs::said(&enters("plain")));
     let said = failure(&enters("host")).1;
-    assert!(said.contains("ctl user allow NAME exec"), "{said}");
+    assert!(said.contains("ctl user allow NAME --add exec"), "{said}");
     ctl(&["user", "allow", "dora", "exec"]);
     assert!(enters("host").status.success(), "{}", programs::said(&enters("host")));
     ctl(&["service", "rm", "plain", "host"]);

@@ -138,5 +138,5 @@ fn an_operator_without_an_engine_deploys_and_changes_nothing_else_on_the_node() 
     );
     shop.refused("build --cluster --allow security.insecure --file base.txt .", 8, "needs the role admin");
     shop.write("base.txt", "FROM busybox\nADD http://127.0.0.1:9/file /version\n");
-    shop.refused("deploy -y", 8, "ctl user allow NAME network=host");
+    shop.refused("deploy -y", 8, "ctl user allow NAME --add network=host");
 }

@@ -206,14 +206,14 @@ fn users_see_only_their_logs_and_no_environment_and_need_rules_for_collectors() 
     admin("run -d --name web.1.plain roadstead/hello");
     for line in ["service logs db", "logs db.1", &format!("logs --node {node} web.1.plain")] {
         let (code, said) = failure(&dora(line));
-        assert!(code == 8 && said.contains("only the logs of services web*"), "{line}: {said}");
+        assert!(code == 8 && said.contains("may not read the logs"), "{line}: {said}");
     }
     assert_eq!(values(&parse(&programs::said(&dora("stack logs app --output json"))), "service"), ["web"]);
     for user in dev.json(&["user", "ls"]).as_array().unwrap() {
         dev.ctl(&["user", "docker-socket", user["name"].as_str().unwrap()]);
     }
     admin(&format!("user docker-socket dora {node}"));
-    assert!(failure(&docker(&dev, "service logs db")).1.contains("only the logs"));
+    assert!(failure(&docker(&dev, "service logs db")).1.contains("may not read the logs"));
     let task = dev.running("web")[0]["id"].as_str().unwrap().to_owned();
     for line in ["service inspect web", "service logs --details web", &format!("inspect --type task {task}")]
     {
@@ -228,7 +228,7 @@ fn users_see_only_their_logs_and_no_environment_and_need_rules_for_collectors() 
     let rules = "log-address=tcp://127.0.0.1:5140 log-driver=syslog";
     let update = "service update --log-driver syslog --log-opt syslog-address=tcp://127.0.0.1:5140 --log-opt tag={{.Name}} web";
     admin("user role dora operator");
-    assert!(failure(&dora(update)).1.contains(&format!("ctl user allow dora {rules}")));
+    assert!(failure(&dora(update)).1.contains(&format!("ctl user allow dora --add {rules}")));
     admin(&format!("user allow dora {rules}"));
     assert!(dora(update).status.success());
     let line = BufReader::new(collector.accept().unwrap().0).lines().next().unwrap().unwrap();

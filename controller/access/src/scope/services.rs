@@ -54,6 +54,7 @@ fn of_services(call: &str) -> Option<Guard> {
             let service = scope.request::<v1::ExplainServiceRequest>().service;
  messages(scope, scope.find_service(&service).map_or("", |it| it.name), it.slots.iter_mut().map(|slot| &mut slot.text).chain(refusals).chain(&mut it.volumes));
         }).hiding_values(),
+        "Requests/ListRequests" => check::<v1::ListRequestsRequest>(|scope, it| require(scope.user, Action::ReadLogs, &scope.find_service(&it.service)?)).hiding_values(),
         "Routes/ListRoutes" => filter(routes).hiding_values(),
         _ => return None,
     })

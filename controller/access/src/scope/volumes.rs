@@ -74,6 +74,7 @@ fn of_nodes(call: &str) -> Option<Guard> {
             scope.refuse_if(it.keys.is_empty(), "empty a node's whole trash")?;
             it.keys.iter().try_for_each(|key| trash(scope, key))
         }),
+        "VolumeFiles/ReadVolumeFile" => check::<v1::ReadVolumeFileRequest>(|scope, it| scope.volume(&it.volume)),
         "VolumeData/ListVolumeStatus" => filter::<v1::ListVolumeStatusResponse>(|scope, it| it.volumes.retain(|volume| scope.sees(Kind::Volume, &volume.name))),
         "VolumeData/PlanVolumeMove" => check::<v1::PlanVolumeMoveRequest>(|scope, it| scope.volume(&it.name)),
         "VolumeData/CreateSnapshot" => check::<v1::CreateSnapshotRequest>(|scope, it| scope.volume(&it.volume)),

@@ -57,7 +57,9 @@ pub(super) fn is_late(ca: &Ca, chain: &[CertificateDer<'_>]) -> bool {
 fn last_moment(leaf: &CertificateDer<'_>, now: UnixTime, absence: Duration) -> UnixTime {
     let end = X509Certificate::from_der(leaf).ok().and_then(|(_, leaf)| {
         let name = crate::san_uri(&leaf).and_then(|uri| PeerName::parse(uri).ok())?;
-        crate::not_after(&leaf).filter(|_| name.role == Role::Node)
+        // A user whose login has expired is then told so, and not just disconnected.
+        let is_login = name.role == Role::User && controller_base::caller::Caller::new(&name.id).session().is_some();
+        crate::not_after(&leaf).filter(|_| name.role == Role::Node || is_login)
     });
     let end = end.and_then(|end| end.duration_since(SystemTime::UNIX_EPOCH).ok());
     let end = end.filter(|end| now.as_secs().saturating_sub(end.as_secs()) <= absence.as_secs());

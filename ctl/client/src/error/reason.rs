@@ -15,6 +15,8 @@ pub enum Reason {
     PortOfService(String),
     /// The call needs a higher role than the user has.
     RoleTooLow,
+    /// The login by single sign-on has ended.
+    SessionEnded,
     /// The host has no agent for this user: there is no socket, nothing listens on it, or access is refused. No server
     /// sends this; it is set when connecting fails.
     NoAgent,
@@ -32,6 +34,7 @@ impl Reason {
             ErrorReason::PortOfService => {
                 text("roadstead-ports").map(|ports| Self::PortOfService(ports.to_owned()))
             }
+            ErrorReason::SessionEnded => Some(Self::SessionEnded),
             ErrorReason::RoleTooLow => Some(Self::RoleTooLow),
         }
     }

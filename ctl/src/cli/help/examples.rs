@@ -270,8 +270,23 @@ const EXAMPLES: &[Examples] = &[
     ),
     of(
         &["user create"],
-        "# Let dora change only the services whose names begin with web
-         ctl user create dora --role operator --service 'web*' --out dora",
+        "# Give dora the shop and its previews, and a look at production
+         ctl user create dora --role operator --stack shop --stack 'shop-pr-*' --stack prod=viewer --out dora",
+    ),
+    of(
+        &["user allow", "user can"],
+        "# Let dora's services join a network of another team
+         ctl user allow dora --add network=proxy
+         ctl user can dora use network proxy",
+    ),
+    of(
+        &["issuer add", "user trust"],
+        "# Give the rights of the user shop-team to a group of the company's provider
+         ctl issuer add corp https://id.example.com --client-id roadstead --client-secret-file secret.txt
+         ctl user trust shop-team --issuer corp groups=shop
+         # And to the main branch of one repository on GitHub
+         ctl issuer add github
+         ctl user trust shop-team --issuer github repository_id=4711 ref=refs/heads/main",
     ),
     of(
         &["status"],

@@ -36,12 +36,13 @@ pub(super) struct Logins {
     connection: Connection,
     format: Format,
     code: Mutex<String>,
-    cookie: String,
+    /// One for each browser that is logged in.
+    cookies: Mutex<Vec<String>>,
 }
 
 impl Logins {
     pub(super) fn new(origin: String, connection: Connection, format: Format) -> Result<Self, CommandError> {
-        Ok(Self { origin, connection, format, code: random::<16>()?.into(), cookie: random::<32>()? })
+        Ok(Self { origin, connection, format, code: random::<16>()?.into(), cookies: Mutex::default() })
     }
 
     pub(super) fn link(&self) -> String {
@@ -62,11 +63,18 @@ impl Sessions for Logins {
         drop(code);
         output::note("a browser has logged in; for another one:");
         super::print_link(self.format, &self.link());
-        Ok(self.cookie.clone())
+        let cookie = random::<32>().map_err(|error| Status::internal(error.message))?;
+        self.cookies.lock().push(cookie.clone());
+        Ok(cookie)
+    }
+
+    async fn log_out(&self, cookie: &str) -> Result<(), Status> {
+        self.cookies.lock().retain(|known| !is_equal(cookie, known));
+        Ok(())
     }
 
     async fn connect(&self, cookie: &str) -> Option<Connection> {
-        is_equal(cookie, &self.cookie).then(|| self.connection.clone())
+        self.cookies.lock().iter().any(|known| is_equal(cookie, known)).then(|| self.connection.clone())
     }
 }
 
@@ -82,7 +90,7 @@ pub(super) async fn open_browser(link: String, port: u16) {
 
 /// Every user can read a command line, so the browser gets a private file that leads to the link. It is in the home
 /// directory, because a browser in a snap has a `/tmp` of its own.
-async fn launch(link: &str) -> std::io::Result<()> {
+pub(in crate::cmd) async fn launch(link: &str) -> std::io::Result<()> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     let program = match variable("BROWSER") {
         Some(program) => program,
@@ -94,6 +102,7 @@ async fn launch(link: &str) -> std::io::Result<()> {
     let directory = std::env::home_dir().unwrap_or_else(std::env::temp_dir);
     let mut file =
         tempfile::Builder::new().prefix("roadstead-login-").suffix(".html").tempfile_in(directory)?;
+    let link = link.replace('&', "&amp;");
     writeln!(file, "<!DOCTYPE html><meta http-equiv=\"refresh\" content=\"0; url={link}\">")?;
     let mut command = tokio::process::Command::new(&program);
     // In a group of its own, Ctrl-C does not end the browser.

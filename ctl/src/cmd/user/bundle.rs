@@ -14,7 +14,7 @@ use crate::error::{CommandError, Kind};
 use crate::{output, platform};
 
 /// A bundle in the making.
-pub(super) struct Bundle {
+pub(in crate::cmd) struct Bundle {
     /// `None`: it goes to standard output, as an archive.
     directory: Option<PathBuf>,
     key: KeyPair,
@@ -29,7 +29,7 @@ impl Drop for Bundle {
 
 impl Bundle {
     /// Makes a key, and the directory, which only its owner may enter; `-` is standard output.
-    pub(super) fn new(out: &Path) -> Result<Self, CommandError> {
+    pub(in crate::cmd) fn new(out: &Path) -> Result<Self, CommandError> {
         let directory = (out.as_os_str() != "-").then(|| out.to_owned());
         match &directory {
             Some(directory) => platform::create_private_directory(directory).map_err(|error| {
@@ -43,12 +43,12 @@ impl Bundle {
     }
 
     /// The request for a certificate.
-    pub(super) fn request(&self) -> Result<Vec<u8>, CommandError> {
+    pub(in crate::cmd) fn request(&self) -> Result<Vec<u8>, CommandError> {
         request(&self.key)
     }
 
     /// Writes everything, for the cluster of `context`. Answers the context file, if there is a directory.
-    pub(super) fn write(
+    pub(in crate::cmd) fn write(
         &self,
         context: &Context,
         chain: &[Vec<u8>],

@@ -13,7 +13,7 @@ const LEFT_OUT: [(&str, &str); 10] = [
     ("they only read", "cluster root, image verify, import swarm, stack config"),
     (
         "they change only the client's own files",
-        "context create, context import, context rm, context update, context use, login, logout",
+        "context import, context rm, context update, context use, login, logout",
     ),
     ("they pass a connection through", "container attach, container port-forward, system dial-stdio"),
     ("they are other names of `run` and `exec`", "container exec, container run"),
@@ -39,8 +39,9 @@ const LEFT_OUT: [(&str, &str); 10] = [
     (
         "they change who may connect or is alerted, which no volume or backup depends on",
         "alert delay, alert receiver add, alert receiver rm, alert silence, alert test, alert unsilence, \
-         cluster rotate-root, cluster unlock-key, registry token create, registry token rm, user allow, user create, \
-         user docker-socket, user rekey, user renew, user rm, user role",
+         cluster rotate-root, cluster unlock-key, registry token create, registry token rm, user allow, \
+         user docker-socket, user rekey, user renew, user rm, user role, user stacks, user quota, user trust, \
+         issuer add, issuer rm, context login, context logout",
     ),
     (
         "they change networks, routes and configs, which no volume or backup depends on",
