@@ -228,7 +228,7 @@ pub async fn serve(
     let dashboard = Box::pin(controller_access::dashboard::run(dashboard, logins, routes.clone()));
     let server = Server::builder()
         .layer(CallerLayer)
-.layer(controller_access::layers(&access))
+        .layer(controller_access::layers(&access))
         .max_concurrent_streams(MAX_STREAMS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))

@@ -28,7 +28,7 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Audit(command) => audit::run(&global, command).await,
         Command::Cluster(command) => cluster::run(&global, command).await,
         Command::Context(command) => context::run(&global, command).await,
-Command::Issuer(command) => crate::cmd::issuer::run(&global, command).await,
+        Command::Issuer(command) => crate::cmd::issuer::run(&global, command).await,
         Command::Controller(command) => controller::run(&global, command).await,
         Command::Container(Deferred(group)) | Command::Shortcut(Shortcut::Container(group)) => {
             container::run(group.scope(&mut global), group.command).await

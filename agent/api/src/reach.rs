@@ -1,11 +1,11 @@
 //! How far a caller gets: whom the controllers let into containers, but not onto hosts, enters no container from which there is
 //! a way to its host.
 
-use agent_engine::container::mount::Kind;
 use agent_engine::Engine;
+use agent_engine::container::mount::Kind;
 use agent_node::error;
-use container_spec::reach::leads_to_the_host;
 use container_spec::mount::backing;
+use container_spec::reach::leads_to_the_host;
 use tonic::{Request, Status};
 
 /// The controllers' word for it, whatever its value. A caller who sends it gets less, never more.
@@ -31,7 +31,10 @@ impl Reach {
         let volumes = found.config.mounts.iter().filter(|mount| mount.kind == Kind::Volume);
         let mut volumes = volumes.filter_map(|mount| engine.volume_store().stored(&mount.source));
         let has_host_folder = volumes.any(|volume| backing::is_of_host(|key| volume.config.options.get(key)));
-        if !privileged && !has_host_folder && !leads_to_the_host(&found.config.isolation, &found.config.mounts) {
+        if !privileged
+            && !has_host_folder
+            && !leads_to_the_host(&found.config.isolation, &found.config.mounts)
+        {
             return Ok(());
         }
         Err(Status::permission_denied(format!(

@@ -24,7 +24,8 @@ impl Operator {
     /// The user that a controller names with a call. Administrators and the host's own users have no such header.
     pub(crate) fn of(metadata: &MetadataMap) -> Option<Self> {
         let id = String::from_utf8_lossy(metadata.get(buildkit::OPERATOR)?.as_bytes()).into_owned();
-        let images = metadata.get(buildkit::OPERATOR_IMAGES).map(|list| list.to_str().unwrap_or_default().to_owned());
+        let images =
+            metadata.get(buildkit::OPERATOR_IMAGES).map(|list| list.to_str().unwrap_or_default().to_owned());
         Some(Self { id, images, has_host_network: metadata.contains_key(buildkit::OPERATOR_HOST_NETWORK) })
     }
 

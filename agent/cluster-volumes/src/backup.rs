@@ -254,7 +254,9 @@ impl ClusterVolumes {
         };
         let stack = &part.settings.hook_stack;
         let mut running = engine.running_with(volume).await;
-        running.retain(|container| stack.is_empty() || container.config.labels.get(container_spec::task::STACK_LABEL) == Some(stack));
+        running.retain(|container| {
+            stack.is_empty() || container.config.labels.get(container_spec::task::STACK_LABEL) == Some(stack)
+        });
         let container = running.iter().find(|container| container.config.task.is_some() && suits(container));
         let container =
             container.ok_or_else(|| Fault::refused("no task of the volume runs, for the backup's hook"))?;

@@ -50,7 +50,9 @@ impl Users for Context {
         let request = request.into_inner();
         let state = self.store.state();
         let wanted = request.user.ok_or(ApiError::Protocol("user: must be given"))?;
-        let old = state.user_by_name(&wanted.name).ok_or_else(|| ApiError::unknown(&state, "user", &wanted.name))?;
+        let old = state
+            .user_by_name(&wanted.name)
+            .ok_or_else(|| ApiError::unknown(&state, "user", &wanted.name))?;
         if request.expected.is_some_and(|expected| expected != to_wire(&state, old)) {
             return Err(Status::aborted(format!("user {} was changed meanwhile", old.name)));
         }
@@ -67,7 +69,10 @@ impl Users for Context {
         let revoked_tokens = excessive_tokens(&state, old, user.role);
         for name in &revoked_tokens {
             let change = Box::new(registry::Change::RevokeToken(name.clone()));
-            self.store.propose_as(&caller, Command::ChangeRegistry { change, at: clock() }).await.map_err(ApiError::from)?;
+            self.store
+                .propose_as(&caller, Command::ChangeRegistry { change, at: clock() })
+                .await
+                .map_err(ApiError::from)?;
         }
         self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         let state = self.store.state();
@@ -93,7 +98,9 @@ impl Users for Context {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         if caller.session().is_some() {
-            return Err(Status::permission_denied("a login cannot be renewed; log in again: ctl context login"));
+            return Err(Status::permission_denied(
+                "a login cannot be renewed; log in again: ctl context login",
+            ));
         }
         let id = Some(caller.id()).filter(|user| *user != ADMIN).and_then(|user| user.parse().ok());
         let why = "the built-in admin certificate cannot be renewed this way: the controllers renew it in their data directory";
@@ -138,7 +145,10 @@ fn limit_person(state: &State, old: &User, new: &mut User) -> Result<(), ApiErro
     let highest = groups.iter().map(|group| group.role).max().unwrap_or_default();
     if !is_only_role || new.role > highest {
         let names = Vec::from_iter(groups.iter().map(|group| group.name.as_str())).join(", ");
-        return Err(ApiError::Precondition(format!("user {} logs in with {} and has the rights of {names}; change those instead", old.name, person.issuer)));
+        return Err(ApiError::Precondition(format!(
+            "user {} logs in with {} and has the rights of {names}; change those instead",
+            old.name, person.issuer
+        )));
     }
     person.max_role = if new.role == highest { UserRole::Admin } else { new.role };
     Ok(())
@@ -147,7 +157,11 @@ fn limit_person(state: &State, old: &User, new: &mut User) -> Result<(), ApiErro
 /// The names of the registry tokens that a demotion revokes. Those of logins follow their user's role by themselves.
 fn excessive_tokens(state: &State, old: &User, role: UserRole) -> Vec<String> {
     let most = if role == UserRole::Viewer { Access::Pull } else { Access::Push };
-    let own = state.registry().tokens.values().filter(|token| token.user == old.id.as_str() && token.session.is_none());
+    let own = state
+        .registry()
+        .tokens
+        .values()
+        .filter(|token| token.user == old.id.as_str() && token.session.is_none());
     own.filter(|token| role < old.role && token.access > most).map(|token| token.name.clone()).collect()
 }
 
@@ -161,7 +175,12 @@ fn certify(context: &Context, id: &UserId, csr: &[u8], days: u32) -> Result<Vec<
 }
 
 /// A user's certificate, followed by the roots to trust.
-pub(crate) fn issue(context: &Context, principal: &str, csr: &[u8], life: Duration) -> Result<Vec<Vec<u8>>, ApiError> {
+pub(crate) fn issue(
+    context: &Context,
+    principal: &str,
+    csr: &[u8],
+    life: Duration,
+) -> Result<Vec<Vec<u8>>, ApiError> {
     if csr.len() > MAX_REQUEST {
         return Err(ApiError::Protocol("csr_der: must be at most 16 KiB"));
     }

@@ -45,7 +45,14 @@ pub(crate) async fn refused(context: &Context, user: &str, action: &str, object:
 
 fn entry(user: &str, action: &str, object: &str, refused: &str) -> AuditEntry {
     let short = |text: &str| format!("{text:.MAX_CHARS$}");
-    AuditEntry { number: 0, at: clock(), user: short(user), action: short(action), object: short(object), refused: short(refused) }
+    AuditEntry {
+        number: 0,
+        at: clock(),
+        user: short(user),
+        action: short(action),
+        object: short(object),
+        refused: short(refused),
+    }
 }
 
 async fn record(context: &Context, entry: AuditEntry) -> Result<(), ApiError> {
@@ -61,10 +68,12 @@ async fn record(context: &Context, entry: AuditEntry) -> Result<(), ApiError> {
 }
 
 async fn send_to_leader(context: &Context, entry: AuditEntry) -> Option<()> {
-    let leader = Destination::of_controller(context.store.state().controller(context.store.status().leader?)?);
+    let leader =
+        Destination::of_controller(context.store.state().controller(context.store.status().leader?)?);
     let AuditEntry { user, action, object, refused, .. } = entry;
     let mut client = AuditFeedClient::new(context.controllers.channel(&leader).ok()?);
-    let call = client.record_audit(v1::AuditEntry { user, action, object, refused, ..v1::AuditEntry::default() });
+    let call =
+        client.record_audit(v1::AuditEntry { user, action, object, refused, ..v1::AuditEntry::default() });
     tokio::time::timeout(LEADER_TIMEOUT, call).await.ok()?.ok().map(drop)
 }
 

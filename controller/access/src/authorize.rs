@@ -43,9 +43,10 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
     };
     let name = &verified.name;
     let has_expired = verified.not_after <= now;
-    if (has_expired || verified.late) && name.role == Role::User && Caller::new(&name.id).session().is_some() {
- return Err(revoke::session_ended());
-}
+    if (has_expired || verified.late) && name.role == Role::User && Caller::new(&name.id).session().is_some()
+    {
+        return Err(revoke::session_ended());
+    }
     if has_expired && !may_use_expired(rpc, name, state) {
         return Err(Status::unauthenticated(
             "the client certificate of this connection has expired; connect again with a renewed one",
@@ -101,7 +102,11 @@ fn check_user(caller: &Caller, rpc: &Rpc, state: &State) -> Result<(), Status> {
     }
     let user = revoke::current(state, caller)?;
     if user.stacks.is_some() && !scope::covers(rpc) {
-        let why = format!("{} concerns the whole cluster or node, and user {} has only some stacks; ask an administrator", in_words(rpc), user.name);
+        let why = format!(
+            "{} concerns the whole cluster or node, and user {} has only some stacks; ask an administrator",
+            in_words(rpc),
+            user.name
+        );
         return Err(Status::permission_denied(why));
     }
     let needed = match rpc.role {
@@ -112,7 +117,13 @@ fn check_user(caller: &Caller, rpc: &Rpc, state: &State) -> Result<(), Status> {
         _ => UserRole::Admin,
     };
     if user.role < needed {
-        return Err(ApiError::RoleTooLow { method: in_words(rpc), needed, user: user.name.clone(), role: user.role }.into());
+        return Err(ApiError::RoleTooLow {
+            method: in_words(rpc),
+            needed,
+            user: user.name.clone(),
+            role: user.role,
+        }
+        .into());
     }
     if !user.services.is_empty() && acts_on_a_node(rpc) {
         let why = format!("user {} may only change services {}", user.name, user.services.join(", "));
@@ -132,7 +143,10 @@ fn in_words(rpc: &Rpc) -> String {
         (_, "CreateFile" | "UpdateFile" | "RemoveFile") => "changing a secret or config",
         (_, "Dial") => "forwarding a port",
         (_, method) => {
-            let spaced = method.chars().flat_map(|letter| [letter.is_uppercase().then_some(' '), Some(letter)]).flatten();
+            let spaced = method
+                .chars()
+                .flat_map(|letter| [letter.is_uppercase().then_some(' '), Some(letter)])
+                .flatten();
             return format!("\"{}\"", String::from_iter(spaced).trim().to_lowercase());
         }
     };
@@ -191,19 +205,22 @@ where
                     tracing::warn!(path, who, why = status.message(), "refused a call");
                 }
                 let caller = name.and_then(|name| as_user(&name, &state));
-                return Box::pin(async move { Ok(finish(&context, caller.zip(rpc), status.into_http()).await) });
+                return Box::pin(
+                    async move { Ok(finish(&context, caller.zip(rpc), status.into_http()).await) },
+                );
             }
         };
         let span = telemetry::rpc_span(path);
         telemetry::continue_trace(&span, request.headers());
         let node = name.filter(|name| name.role == Role::Node).map(|name| name.id);
-        let rights = caller.clone().filter(|caller| caller.id() != ADMIN || node.is_some()).map(|caller| Rights {
-            store: context.store.clone(),
-            user: caller.user(&state).cloned(),
-            caller,
-            node,
-            is_read_only: rpc.is_some_and(Rpc::is_read_only),
-        });
+        let rights =
+            caller.clone().filter(|caller| caller.id() != ADMIN || node.is_some()).map(|caller| Rights {
+                store: context.store.clone(),
+                user: caller.user(&state).cloned(),
+                caller,
+                node,
+                is_read_only: rpc.is_some_and(Rpc::is_read_only),
+            });
         if let Some(caller) = &caller {
             request.extensions_mut().insert(caller.clone());
         }
@@ -216,7 +233,9 @@ where
             let answer = match rights {
                 None => call.await?,
                 // A change of the cluster is checked again when it is applied, and may itself be what ends the rights.
-                Some(rights) if rpc.is_some_and(|rpc| rpc.consistency == rules::Consistency::Leader) => call.await?.map(|body| rights.limit_response(body)),
+                Some(rights) if rpc.is_some_and(|rpc| rpc.consistency == rules::Consistency::Leader) => {
+                    call.await?.map(|body| rights.limit_response(body))
+                }
                 Some(rights) => tokio::select! {
                     answer = call => answer?.map(|body| rights.limit_response(body)),
                     status = rights.clone().lost() => status.into_http(),
@@ -238,7 +257,11 @@ fn as_user(name: &PeerName, state: &State) -> Option<Caller> {
 }
 
 /// Records a failure in the span, and the refusal of a user's call in the audit log.
-async fn finish(context: &Context, call: Option<(Caller, &Rpc)>, mut answer: http::Response<Body>) -> http::Response<Body> {
+async fn finish(
+    context: &Context,
+    call: Option<(Caller, &Rpc)>,
+    mut answer: http::Response<Body>,
+) -> http::Response<Body> {
     // An answer that is nothing but an error has its status among the headers.
     let Some(status) = Status::from_header_map(answer.headers()) else { return answer };
     telemetry::record_status(&Span::current(), &status);

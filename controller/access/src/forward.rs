@@ -110,9 +110,7 @@ async fn forward(
 
 /// Whether the caller is a user who is no administrator and was not allowed to enter all containers.
 fn is_kept_in_containers(caller: &Caller, state: &State) -> bool {
-    caller
-        .user(state)
-        .is_some_and(|user| user.role < UserRole::Admin && !user.has_rule("exec"))
+    caller.user(state).is_some_and(|user| user.role < UserRole::Admin && !user.has_rule("exec"))
 }
 
 /// The node that a call is for.

@@ -53,6 +53,13 @@ pub fn feature(context: &Context) -> Feature {
 }
 
 /// What a call passes once its caller is known, the outermost first.
-pub fn layers(context: &Context) -> (authorize::AccessLayer, lead::LeadLayer, scope::ScopeLayer, forward::ForwardLayer) {
-    (authorize::AccessLayer(context.clone()), lead::LeadLayer(context.clone()), scope::ScopeLayer(context.clone()), forward::ForwardLayer(context.clone()))
+pub fn layers(
+    context: &Context,
+) -> (authorize::AccessLayer, lead::LeadLayer, scope::ScopeLayer, forward::ForwardLayer) {
+    (
+        authorize::AccessLayer(context.clone()),
+        lead::LeadLayer(context.clone()),
+        scope::ScopeLayer(context.clone()),
+        forward::ForwardLayer(context.clone()),
+    )
 }

@@ -21,18 +21,25 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The caller's user, unless it was removed or its session has ended.
 pub(crate) fn current<'a>(state: &'a State, caller: &Caller) -> Result<&'a User, Status> {
-    let is_open = |id: &str| state.sign_on().sessions.get(id).is_some_and(|session| clock() < session.expires);
+    let is_open =
+        |id: &str| state.sign_on().sessions.get(id).is_some_and(|session| clock() < session.expires);
     if !caller.session().is_none_or(is_open) {
         return Err(session_ended());
     }
     caller.user(state).ok_or_else(|| {
-        Status::unauthenticated("the user of this certificate was removed or has new keys; ask an administrator for a new bundle")
+        Status::unauthenticated(
+            "the user of this certificate was removed or has new keys; ask an administrator for a new bundle",
+        )
     })
 }
 
 pub(crate) fn session_ended() -> Status {
-    let mut status = Status::unauthenticated("this login has ended: it has expired, or its user has logged out or was removed");
-    status.metadata_mut().insert("roadstead-reason", MetadataValue::from_static(ErrorReason::SessionEnded.as_str_name()));
+    let mut status = Status::unauthenticated(
+        "this login has ended: it has expired, or its user has logged out or was removed",
+    );
+    status
+        .metadata_mut()
+        .insert("roadstead-reason", MetadataValue::from_static(ErrorReason::SessionEnded.as_str_name()));
     status
 }
 

@@ -41,7 +41,9 @@ fn guard(rpc: &Rpc) -> Option<Guard> {
     match rpc.service() {
         // The node restricts the build.
         forward::BUILDS => matches!(rpc.method(), "Solve" | "Session" | "Status").then(Guard::default),
-        _ => [services::guard, volumes::guard, containers::guard, cluster::guard].iter().find_map(|table| table(call)),
+        _ => [services::guard, volumes::guard, containers::guard, cluster::guard]
+            .iter()
+            .find_map(|table| table(call)),
     }
 }
 
@@ -120,17 +122,23 @@ struct Call {
 
 impl Call {
     fn of(context: &Context, request: &http::Request<Body>) -> Result<Option<Self>, Status> {
-        let Some((rpc, caller)) = Rpc::find(request.uri().path()).zip(request.extensions().get::<Caller>()) else {
+        let Some((rpc, caller)) = Rpc::find(request.uri().path()).zip(request.extensions().get::<Caller>())
+        else {
             return Ok(None);
         };
         let state = context.store.state();
         let user = (caller.id() != ADMIN).then(|| revoke::current(&state, caller)).transpose()?;
         let guard = match guard(rpc) {
             // The user was restricted while the call waited for the leader.
-            None if user.is_some_and(|user| user.stacks.is_some()) => return Err(Status::permission_denied("your permissions have changed")),
+            None if user.is_some_and(|user| user.stacks.is_some()) => {
+                return Err(Status::permission_denied("your permissions have changed"));
+            }
             guard => guard.unwrap_or_default(),
         };
-        let user = user.filter(|user| user.stacks.is_some() || guard.hides_values && (user.is_restricted() || user.role == UserRole::Viewer));
+        let user = user.filter(|user| {
+            user.stacks.is_some()
+                || guard.hides_values && (user.is_restricted() || user.role == UserRole::Viewer)
+        });
         if user.is_none() && !audit::acts_on_a_node(rpc) {
             return Ok(None);
         }
@@ -146,15 +154,15 @@ impl Call {
             user: user.cloned(),
             request: bytes::Bytes::new(),
             node: rpc.is_forwarded_to_node().then(connect).transpose()?,
-container: None,
+            container: None,
             rights: request.extensions().get().cloned(),
         }))
     }
 
     fn scope<'a>(&'a self, state: &'a State) -> Option<Scope<'a>> {
         let mut scope = Scope::new(state, self.user.as_ref()?, self.rpc, &self.request);
-scope.container = self.container.as_ref();
-Some(scope)
+        scope.container = self.container.as_ref();
+        Some(scope)
     }
 
     /// Checks the first message. A call that cannot be audited is not made.
@@ -163,7 +171,10 @@ Some(scope)
         let mut object = self.node.as_ref().map(|(name, _)| format!("node {name}")).unwrap_or_default();
         if self.guard.container.is_some() || self.guard.request.is_some() && self.user.is_some() {
             let mut rest = frames::of_request(body, MAX_REQUEST_BYTES);
-            self.request = rest.message().await?.ok_or_else(|| Status::invalid_argument("the request has no message"))?;
+            self.request = rest
+                .message()
+                .await?
+                .ok_or_else(|| Status::invalid_argument("the request has no message"))?;
             let mut first: Box<dyn Payload> = Box::new(self.request.clone());
             let state = self.context.store.state();
             if let Some((check, scope)) = self.guard.request.as_ref().zip(self.scope(&state)) {
@@ -172,13 +183,23 @@ Some(scope)
             if let Some(((action, field), (_, node))) = self.guard.container.as_ref().zip(self.node.as_ref())
                 && let (Some(name), _) = field(self.request.clone(), String::new())?
             {
-                let container = containers::find(node.clone(), &name, self.scope(&state).as_ref(), *action).await?;
-                object = format!("{object}, container {}{}", container.name, containers::command(self.rpc, &self.request));
+                let container =
+                    containers::find(node.clone(), &name, self.scope(&state).as_ref(), *action).await?;
+                object = format!(
+                    "{object}, container {}{}",
+                    container.name,
+                    containers::command(self.rpc, &self.request)
+                );
                 // By the time that the node gets the call, the name could mean another container.
-                (_, first) = field(self.request.clone(), if self.user.is_some() { container.id.clone() } else { name })?;
-self.container = Some(container);
+                (_, first) = field(
+                    self.request.clone(),
+                    if self.user.is_some() { container.id.clone() } else { name },
+                )?;
+                self.container = Some(container);
             }
-            body = frames::request_body(stream::iter([Ok(first)]).chain(rest.map_ok(|frame| Box::new(frame) as _)).boxed());
+            body = frames::request_body(
+                stream::iter([Ok(first)]).chain(rest.map_ok(|frame| Box::new(frame) as _)).boxed(),
+            );
         }
         if audit::acts_on_a_node(self.rpc) {
             audit::done(&self.context, self.caller.id(), &audit::action(self.rpc), &object).await?;
@@ -191,7 +212,12 @@ self.container = Some(container);
             return self.scrub(status).into_http();
         }
         let is_exec = self.rpc.path == "/roadstead.v1.Exec/Session";
-        let mut hang_up = self.node.clone().zip(self.rights.clone()).filter(|_| is_exec).map(|((_, node), rights)| HangUp::new(node, rights));
+        let mut hang_up = self
+            .node
+            .clone()
+            .zip(self.rights.clone())
+            .filter(|_| is_exec)
+            .map(|((_, node), rights)| HangUp::new(node, rights));
         if self.user.is_none() && hang_up.is_none() {
             return response;
         }
@@ -204,7 +230,8 @@ self.container = Some(container);
             }
         };
         response.map(|body| {
-            let messages = frames::of_response(body, MAX_RESPONSE_BYTES).filter_map(move |frame| future::ready(edit(frame).transpose()));
+            let messages = frames::of_response(body, MAX_RESPONSE_BYTES)
+                .filter_map(move |frame| future::ready(edit(frame).transpose()));
             frames::response_body(messages.boxed())
         })
     }

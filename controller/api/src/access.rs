@@ -21,11 +21,20 @@ pub fn require(user: &User, action: Action, object: &Object<'_>) -> Result<(), A
     if verdict.is_allowed() {
         return Ok(());
     }
-    Err(ApiError::Denied(format!("user {} may not {} {object}: {}", user.name, action.verb(), verdict.reason(user, object))))
+    Err(ApiError::Denied(format!(
+        "user {} may not {} {object}: {}",
+        user.name,
+        action.verb(),
+        verdict.reason(user, object)
+    )))
 }
 
 /// Refuses an object, such as `service web`, for which a user lacks these rules. The advice adds them and nothing else.
-pub fn require_rules(user: &User, object: &Object<'_>, missing: impl IntoIterator<Item = String>) -> Result<(), ApiError> {
+pub fn require_rules(
+    user: &User,
+    object: &Object<'_>,
+    missing: impl IntoIterator<Item = String>,
+) -> Result<(), ApiError> {
     let missing: BTreeSet<String> = missing.into_iter().collect();
     if missing.is_empty() {
         return Ok(());
@@ -38,7 +47,9 @@ pub fn require_rules(user: &User, object: &Object<'_>, missing: impl IntoIterato
         true => "ask an administrator".to_owned(),
         false => format!("an administrator can allow it: ctl user allow {holder} --add {all}"),
     };
-    Err(ApiError::Denied(format!("user {name} may not use {all} in {object}, because it gives access beyond the user's own containers and data; {advice}")))
+    Err(ApiError::Denied(format!(
+        "user {name} may not use {all} in {object}, because it gives access beyond the user's own containers and data; {advice}"
+    )))
 }
 
 /// As one word of a shell: an administrator pastes the advice.
@@ -53,11 +64,18 @@ fn quoted(rule: &str) -> String {
 pub fn runs_the_same(before: &ServiceSpec, wanted: &ServiceSpec) -> bool {
     let old = convert::spec_to_wire(before);
     let new = convert::spec_to_wire(wanted);
-    old.container == new.container && old.options == new.options && (before.follow.is_some() || wanted.follow.is_none())
+    old.container == new.container
+        && old.options == new.options
+        && (before.follow.is_some() || wanted.follow.is_none())
 }
 
 /// The rules that a user lacks for a service. If its containers stay as they were `before`, only what is new counts.
-pub fn missing_rules(state: &State, user: &User, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> BTreeSet<String> {
+pub fn missing_rules(
+    state: &State,
+    user: &User,
+    spec: &ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> BTreeSet<String> {
     if user.role == UserRole::Admin {
         return BTreeSet::new();
     }
@@ -65,13 +83,23 @@ pub fn missing_rules(state: &State, user: &User, spec: &ServiceSpec, before: Opt
     let mut rules = &wanted.of_routes() | &wanted.of_additions();
     match before.filter(|before| runs_the_same(before, spec)) {
         Some(spec) => rules = &rules - &References { state, user, spec }.of_routes(),
-        None => rules.extend(wanted.of_containers().into_iter().chain(host_access::refused(&convert::spec_to_wire(spec), user))),
+        None => rules.extend(
+            wanted
+                .of_containers()
+                .into_iter()
+                .chain(host_access::refused(&convert::spec_to_wire(spec), user)),
+        ),
     }
     rules
 }
 
 /// Checks what a service is to be. `before` is what it was, unless its image may have changed under the same name.
-pub fn check_spec(state: &State, caller: &Caller, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), ApiError> {
+pub fn check_spec(
+    state: &State,
+    caller: &Caller,
+    spec: &ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> Result<(), ApiError> {
     let Some(user) = caller.user(state).filter(|user| user.role < UserRole::Admin) else { return Ok(()) };
     check_labels(state, user, spec)?;
     check_rules(state, user, spec, before)?;
@@ -81,7 +109,12 @@ pub fn check_spec(state: &State, caller: &Caller, spec: &ServiceSpec, before: Op
     })
 }
 
-fn check_rules(state: &State, user: &User, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), ApiError> {
+fn check_rules(
+    state: &State,
+    user: &User,
+    spec: &ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> Result<(), ApiError> {
     if let Some(constraint) = host_access::missing_constraint(&convert::spec_to_wire(spec), user) {
         return Err(ApiError::Denied(format!(
             "user {} may use only some nodes, so service {} needs the constraint {constraint}",
@@ -97,9 +130,12 @@ pub fn hooked_services<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iter
         let option = |key| source.mount.volume.options.get(key).map_or("", String::as_str);
         let wanted = ["backup-before", "backup-after", "backup-service"].map(option);
         let backup = state.known_volume(&source.name).and_then(|volume| volume.options.backup.as_ref());
-        wanted != [""; 3] && backup.is_none_or(|backup| wanted != [&backup.before, &backup.after, &backup.service])
+        wanted != [""; 3]
+            && backup.is_none_or(|backup| wanted != [&backup.before, &backup.after, &backup.service])
     });
-    let ids: BTreeSet<_> = hooked.flat_map(|source| Vec::from_iter(services_mounting(state, &source.name).map(|other| other.id))).collect();
+    let ids: BTreeSet<_> = hooked
+        .flat_map(|source| Vec::from_iter(services_mounting(state, &source.name).map(|other| other.id)))
+        .collect();
     ids.into_iter().filter_map(|id| Some(&state.service(&id)?.spec)).filter(|other| other.name != spec.name)
 }
 
@@ -118,13 +154,23 @@ fn check_labels(state: &State, user: &User, spec: &ServiceSpec) -> Result<(), Ap
     let current = references.current();
     let is_own = |stack: &str| match is_member {
         true => stack == object.stack,
-        false => spec.name.starts_with(&format!("{stack}_")) || current.is_some_and(|old| Object::service(old).stack == stack),
+        false => {
+            spec.name.starts_with(&format!("{stack}_"))
+                || current.is_some_and(|old| Object::service(old).stack == stack)
+        }
     };
-    let new_mounts = spec.options.mounts.iter().filter(|mount| current.is_none_or(|old| !old.options.mounts.contains(mount)));
+    let new_mounts = spec
+        .options
+        .mounts
+        .iter()
+        .filter(|mount| current.is_none_or(|old| !old.options.mounts.contains(mount)));
     let mut all = new_mounts.map(|mount| &mount.volume.labels).chain([&spec.labels, &spec.container.labels]);
-    if all.any(|labels| labels.contains_key(SLOT_LABEL) || labels.get(STACK_LABEL).is_some_and(|stack| !is_own(stack))) {
+    if all.any(|labels| {
+        labels.contains_key(SLOT_LABEL) || labels.get(STACK_LABEL).is_some_and(|stack| !is_own(stack))
+    }) {
         return Err(ApiError::Denied(format!(
-            "user {} may not label {object} or its volumes as part of another stack; remove the label {STACK_LABEL} or {SLOT_LABEL}", user.name
+            "user {} may not label {object} or its volumes as part of another stack; remove the label {STACK_LABEL} or {SLOT_LABEL}",
+            user.name
         )));
     }
     Ok(())
@@ -132,7 +178,12 @@ fn check_labels(state: &State, user: &User, spec: &ServiceSpec) -> Result<(), Ap
 
 /// Refuses to a restricted user a new image that a node may have only for somebody else. `is_resolved`: its registry has
 /// shown it to this user.
-pub fn check_image(state: &State, caller: &Caller, spec: &ServiceSpec, is_resolved: bool) -> Result<(), ApiError> {
+pub fn check_image(
+    state: &State,
+    caller: &Caller,
+    spec: &ServiceSpec,
+    is_resolved: bool,
+) -> Result<(), ApiError> {
     let image = &spec.container.image;
     let is_new = state.service_by_name(&spec.name).is_none_or(|old| old.spec.container.image != *image);
     let Some(user) = caller.user(state).filter(|_| is_new) else { return Ok(()) };
@@ -162,7 +213,9 @@ pub fn check_file(state: &State, caller: &Caller, file: &File) -> Result<(), Api
 
 /// The services that mount a secret or config.
 pub fn services_with<'a>(state: &'a State, file: &'a File) -> impl Iterator<Item = &'a ServiceSpec> {
-    let services = state.services().filter(|service| service.template.files.iter().any(|mounted| mounted.file == file.id));
+    let services = state
+        .services()
+        .filter(|service| service.template.files.iter().any(|mounted| mounted.file == file.id));
     services.map(|service| &service.spec)
 }
 

@@ -13,10 +13,10 @@ mod object;
 mod options;
 mod policy;
 pub mod spec;
-pub mod user;
 mod stack;
 mod state;
 pub mod underlay;
+pub mod user;
 
 use controller_core::SpecError;
 

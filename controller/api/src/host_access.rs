@@ -142,7 +142,10 @@ fn clean(path: &str) -> String {
 
 /// The host access in a specification that this user is not allowed. Administrators are allowed all.
 pub(crate) fn refused(spec: &v1::ServiceSpec, user: &User) -> Vec<String> {
-    asked(spec).into_iter().filter(|one| user.role < UserRole::Admin && rule::find(user, one).is_none()).collect()
+    asked(spec)
+        .into_iter()
+        .filter(|one| user.role < UserRole::Admin && rule::find(user, one).is_none())
+        .collect()
 }
 
 /// The constraint that a specification lacks to stay on a user's nodes; of several labels any one will do.
@@ -197,7 +200,7 @@ mod tests {
         overlay.driver_options.insert("type".into(), "overlay".into());
         let container = "container:db".to_owned();
         let table = [
-(spec(Isolation::default(), vec![overlay]), "mount=/"),
+            (spec(Isolation::default(), vec![overlay]), "mount=/"),
             (spec(Isolation::default(), vec![bind("/srv/../etc/")]), "mount=/etc"),
             (
                 spec(Isolation::default(), vec![bind("/run/roadstead/docker.sock")]),

@@ -4,7 +4,6 @@ use controller_core::ContainerSpec;
 use proto::v1;
 use serde_json::Value;
 
-
 /// Shown in place of a hidden value.
 pub const HIDDEN: &str = "<hidden>";
 /// The only log option that is a credential.
@@ -12,7 +11,11 @@ const TOKEN: &str = "splunk-token";
 
 /// Hides the values that a route adds to requests, which are often credentials.
 pub fn route(route: &mut v1::Route) {
-    route.request_headers.values_mut().filter(|value| !value.is_empty()).for_each(|value| HIDDEN.clone_into(value));
+    route
+        .request_headers
+        .values_mut()
+        .filter(|value| !value.is_empty())
+        .for_each(|value| HIDDEN.clone_into(value));
 }
 
 /// Hides the values in a service.

@@ -47,11 +47,16 @@ impl References<'_> {
         let mut rules = BTreeSet::new();
         for (name, mount) in named_volumes(spec) {
             rules.extend(self.foreign(Kind::Volume, &name));
-            rules.extend(mount.volume.options.get("backup-secret").and_then(|name| self.foreign(Kind::Secret, name)));
+            rules.extend(
+                mount.volume.options.get("backup-secret").and_then(|name| self.foreign(Kind::Secret, name)),
+            );
         }
-        rules.extend(spec.container.files.iter().filter_map(|file| self.foreign(file.kind.into(), &file.source)));
+        rules.extend(
+            spec.container.files.iter().filter_map(|file| self.foreign(file.kind.into(), &file.source)),
+        );
         if self.user.stacks.is_some() {
-            let of_slots = volume::group::all_sources(spec).filter(|source| self.state.known_volume(&source.name).is_some());
+            let of_slots = volume::group::all_sources(spec)
+                .filter(|source| self.state.known_volume(&source.name).is_some());
             rules.extend(of_slots.filter_map(|source| self.foreign(Kind::Volume, &source.name)));
             rules.extend(spec.options.joined_services().filter_map(|name| self.foreign(Kind::Service, name)));
         }
@@ -66,7 +71,11 @@ impl References<'_> {
             rules.extend(routes::files(route).filter_map(|(kind, name)| self.foreign(kind.into(), name)));
             rules.extend(match routing::auth_service(route) {
                 Some((name, _)) => self.foreign(Kind::Service, name),
-                None => route.options.forward_auth.as_ref().and_then(|auth| self.unless_allowed(format!("forward-auth={}", auth.url))),
+                None => route
+                    .options
+                    .forward_auth
+                    .as_ref()
+                    .and_then(|auth| self.unless_allowed(format!("forward-auth={}", auth.url))),
             });
         }
         rules
@@ -75,12 +84,21 @@ impl References<'_> {
     /// For the networks, ports, hosts and mounted images that it does not have yet. What it has, somebody has allowed.
     pub(crate) fn of_additions(&self) -> BTreeSet<String> {
         let spec = self.spec;
-        let mut rules: BTreeSet<_> = spec.networks.iter().filter_map(|joined| self.of_network(joined)).collect();
+        let mut rules: BTreeSet<_> =
+            spec.networks.iter().filter_map(|joined| self.of_network(joined)).collect();
         if self.user.stacks.is_some() {
-            let had = |image: &String| self.current().is_some_and(|old| mounted_images(old).any(|old| old == image));
+            let had = |image: &String| {
+                self.current().is_some_and(|old| mounted_images(old).any(|old| old == image))
+            };
             rules.extend(spec.ports.iter().filter_map(|port| self.of_port(port)));
-            rules.extend(hosts::refused(self.state, self.user, spec).iter().map(|host| format!("route={host}")));
-            rules.extend(mounted_images(spec).filter(|image| !had(image)).filter_map(|image| self.of_image(image, false)));
+            rules.extend(
+                hosts::refused(self.state, self.user, spec).iter().map(|host| format!("route={host}")),
+            );
+            rules.extend(
+                mounted_images(spec)
+                    .filter(|image| !had(image))
+                    .filter_map(|image| self.of_image(image, false)),
+            );
         }
         rules
     }
@@ -101,7 +119,8 @@ impl References<'_> {
             return None;
         }
         let numbers = port.published..=port.last();
-        let mut holders = self.state.services().filter(|other| other.spec.ports.iter().any(|taken| taken.overlaps(port)));
+        let mut holders =
+            self.state.services().filter(|other| other.spec.ports.iter().any(|taken| taken.overlaps(port)));
         let is_free = port.published >= FIRST_FREE_PORT
             && !CLUSTER_PORTS.iter().any(|number| numbers.contains(number))
             && holders.all(|other| access::may(self.user, Action::Change, &Object::service(&other.spec)));
@@ -135,7 +154,11 @@ fn mounted_images(spec: &ServiceSpec) -> impl Iterator<Item = &String> {
 
 /// The volumes that a service mounts by name. The placeholders of tasks and nodes remain in the names.
 pub fn named_volumes(spec: &ServiceSpec) -> impl Iterator<Item = (String, &Mount)> {
-    let named = spec.options.mounts.iter().filter(|mount| mount.kind == mount::Kind::Volume && !mount.source.is_empty());
+    let named = spec
+        .options
+        .mounts
+        .iter()
+        .filter(|mount| mount.kind == mount::Kind::Volume && !mount.source.is_empty());
     named.map(|mount| {
         let mut name = mount.source.clone();
         placeholder::fill(&mut name, &[(".Service.Name", spec.name.clone())]);
@@ -157,8 +180,14 @@ mod tests {
     #[test]
     fn a_route_names_only_what_its_user_may_use() {
         let needs = |options: &str, services: &[&str]| {
-            let spec = ServiceSpec { routes: vec![format!("a.test=80,{options}").parse().unwrap()], ..ServiceSpec::default() };
-            Vec::from_iter(References { state: &State::new(), user: &operator(services), spec: &spec }.of_routes()).join(" ")
+            let spec = ServiceSpec {
+                routes: vec![format!("a.test=80,{options}").parse().unwrap()],
+                ..ServiceSpec::default()
+            };
+            Vec::from_iter(
+                References { state: &State::new(), user: &operator(services), spec: &spec }.of_routes(),
+            )
+            .join(" ")
         };
         let foreign = "basic-auth=db-users,maintenance-page=db-page,forward-auth=http://db";
         assert_eq!(needs(foreign, &["web*"]), "config=db-page secret=db-users service=db");
@@ -172,10 +201,18 @@ mod tests {
         let mounts = vec![Mount { kind: mount::Kind::Volume, source: "db-data".into(), ..Mount::default() }];
         let options = container_spec::task::TaskOptions { mounts, ..Default::default() }.into();
         let mut spec = ServiceSpec { options, ..ServiceSpec::default() };
-        spec.container.files = ["db-password", "web-key"].map(|name| ServiceFile { source: name.into(), ..ServiceFile::default() }).into();
-        let needs = |user| Vec::from_iter(References { state: &State::new(), user: &user, spec: &spec }.of_containers()).join(" ");
+        spec.container.files = ["db-password", "web-key"]
+            .map(|name| ServiceFile { source: name.into(), ..ServiceFile::default() })
+            .into();
+        let needs = |user| {
+            Vec::from_iter(References { state: &State::new(), user: &user, spec: &spec }.of_containers())
+                .join(" ")
+        };
         assert_eq!(needs(operator(&["web*"])), "secret=db-password volume=db-data");
-        assert_eq!(needs(User { allowed: vec!["secret=db-password".into()], ..operator(&["web*"]) }), "volume=db-data");
+        assert_eq!(
+            needs(User { allowed: vec!["secret=db-password".into()], ..operator(&["web*"]) }),
+            "volume=db-data"
+        );
         assert_eq!(needs(operator(&[])), "");
     }
 }

@@ -295,8 +295,12 @@ impl Store {
     /// is an ID, and its number is ignored.
     pub async fn audit(&self, entry: AuditEntry) -> Result<(), ProposeError> {
         let command = match entry {
-            AuditEntry { user, action, object, at, ref refused, .. } if refused.is_empty() => Command::Note { user, action, object, at },
-            _ if self.state().is_new_refusal(&entry) => Command::ChangeAccess(Box::new(sign_on::Change::Refused(entry))),
+            AuditEntry { user, action, object, at, ref refused, .. } if refused.is_empty() => {
+                Command::Note { user, action, object, at }
+            }
+            _ if self.state().is_new_refusal(&entry) => {
+                Command::ChangeAccess(Box::new(sign_on::Change::Refused(entry)))
+            }
             _ => return Ok(()),
         };
         self.propose(command).await.map(drop)

@@ -35,7 +35,13 @@ pub enum Action {
 impl Action {
     /// All actions, as `ctl user can` names them.
     pub const ALL: [(&str, Self); 7] = [
-        ("read", Self::Read), ("logs", Self::ReadLogs), ("env", Self::ReadEnv), ("use", Self::Use), ("change", Self::Change), ("exec", Self::Exec), ("restore", Self::Restore),
+        ("read", Self::Read),
+        ("logs", Self::ReadLogs),
+        ("env", Self::ReadEnv),
+        ("use", Self::Use),
+        ("change", Self::Change),
+        ("exec", Self::Exec),
+        ("restore", Self::Restore),
     ];
 
     /// What stands between "may" and the object.
@@ -85,8 +91,12 @@ impl Verdict<'_> {
             Self::Rule(rule) => format!("the user has the rule {rule}"),
             Self::NeedsRole(role) => format!("that needs the role {role}{place}"),
             Self::OtherStack => {
-                let stacks: Vec<&str> = user.stacks.iter().flatten().map(|(stack, _)| stack.as_str()).collect();
-                format!("it is not in the user's stacks ({})", if stacks.is_empty() { "none".to_owned() } else { stacks.join(", ") })
+                let stacks: Vec<&str> =
+                    user.stacks.iter().flatten().map(|(stack, _)| stack.as_str()).collect();
+                format!(
+                    "it is not in the user's stacks ({})",
+                    if stacks.is_empty() { "none".to_owned() } else { stacks.join(", ") }
+                )
             }
             Self::OtherService => format!("the user may only change services {}", user.services.join(", ")),
         }
@@ -108,7 +118,9 @@ pub fn decide<'a>(user: &'a User, action: Action, object: &Object<'_>) -> Verdic
         || match action {
             Action::Read => true,
             Action::Use => object.kind == Kind::Image || user.has_service(object.name),
-            Action::ReadLogs | Action::ReadEnv | Action::Change => object.kind == Kind::Service && user.has_service(object.name),
+            Action::ReadLogs | Action::ReadEnv | Action::Change => {
+                object.kind == Kind::Service && user.has_service(object.name)
+            }
             Action::Exec | Action::Restore => false,
         };
     let refusal = match user.role_in(object.stack) {
@@ -117,7 +129,8 @@ pub fn decide<'a>(user: &'a User, action: Action, object: &Object<'_>) -> Verdic
         Some(_) if !is_listed => Verdict::OtherService,
         Some(role) => return Verdict::Role(role),
     };
-    let is_grantable = matches!(action, Action::Read | Action::Use) && user.role >= needed && !user.allowed.is_empty();
+    let is_grantable =
+        matches!(action, Action::Read | Action::Use) && user.role >= needed && !user.allowed.is_empty();
     is_grantable.then(|| rule::find(user, &object.rule())).flatten().map_or(refusal, Verdict::Rule)
 }
 

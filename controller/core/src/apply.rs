@@ -15,10 +15,10 @@ mod stack;
 mod steering;
 mod team;
 
+use crate::access::{sign_on, user};
 use crate::command::Command;
 use crate::event::Event;
 use crate::membership::{cluster, node, root, swarm};
-use crate::access::{sign_on, user};
 use crate::network::container;
 use crate::refusal::Refusal;
 use crate::state::{State, audit};

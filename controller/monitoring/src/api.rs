@@ -28,7 +28,11 @@ impl ClusterStatus for Context {
     async fn get_status(&self, request: Request<v1::GetStatusRequest>) -> Reply<v1::GetStatusResponse> {
         let state = self.store.state();
         let caller = Caller::of(request.extensions())?;
-        let visible = || state.services().filter(|service| caller.may(&state, Action::Read, &Object::service(&service.spec)));
+        let visible = || {
+            state
+                .services()
+                .filter(|service| caller.may(&state, Action::Read, &Object::service(&service.spec)))
+        };
         let findings = status::findings(self);
         let of_type = |kind: &'static str| findings.iter().filter(move |finding| finding.object_type == kind);
         let troubled = of_type("service").filter(|finding| finding.severity() > v1::Severity::Info);
@@ -73,7 +77,13 @@ impl ClusterStatus for Context {
     async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Reply<v1::GetCallerResponse> {
         let caller = Caller::of(request.extensions())?;
         let state = self.store.state();
-        let built_in = v1::User { id: ADMIN.to_owned(), name: ADMIN.to_owned(), role: UserRole::Admin.to_string(), tenancy: Some(v1::Tenancy::default()), ..v1::User::default() };
+        let built_in = v1::User {
+            id: ADMIN.to_owned(),
+            name: ADMIN.to_owned(),
+            role: UserRole::Admin.to_string(),
+            tenancy: Some(v1::Tenancy::default()),
+            ..v1::User::default()
+        };
         let user = caller.user(&state).map_or(built_in, |user| convert::user::to_wire(&state, user));
         Ok(Response::new(v1::GetCallerResponse { user: Some(user) }))
     }

@@ -46,7 +46,14 @@ impl Context {
         if !repository.is_empty() && !state.token_allows(token, repository, access) {
             let verb = format!("{access:?}").to_lowercase();
             let refused = format!("token {} has no {verb} access to {repository:.200}", token.name);
-            let entry = AuditEntry { number: 0, at: clock(), user: token.user.clone(), action: verb, object: format!("image {repository:.200}"), refused: refused.clone() };
+            let entry = AuditEntry {
+                number: 0,
+                at: clock(),
+                user: token.user.clone(),
+                action: verb,
+                object: format!("image {repository:.200}"),
+                refused: refused.clone(),
+            };
             let store = self.store.clone();
             tokio::spawn(async move { store.audit(entry).await });
             return Err(Status::permission_denied(refused));

@@ -122,7 +122,8 @@ pub async fn controller(context: &Context) -> Result<Channel, CommandError> {
 pub async fn anonymous(context: &Context, root_hash: Option<[u8; 32]>) -> Result<Channel, CommandError> {
     let mut tls = ClientTlsConfig::new().domain_name(CONTROLLER_NAME);
     if root_hash.is_none() {
-        let root = crate::input::read_text(&context.root).map_err(|error| CommandError::file(&context.root, &error))?;
+        let root = crate::input::read_text(&context.root)
+            .map_err(|error| CommandError::file(&context.root, &error))?;
         tls = tls.ca_certificate(Certificate::from_pem(root));
     }
     let addresses = endpoints(context, |endpoint| match root_hash {
@@ -131,7 +132,9 @@ pub async fn anonymous(context: &Context, root_hash: Option<[u8; 32]>) -> Result
     })?;
     retry::first(&addresses).await.map_err(|why| {
         CommandError::new(Kind::Unavailable, format!("cannot reach a controller of that cluster ({why})"))
-            .hint("check the address, and the value of --root, which an administrator sees in:  ctl issuer ls")
+            .hint(
+                "check the address, and the value of --root, which an administrator sees in:  ctl issuer ls",
+            )
     })
 }
 
@@ -149,7 +152,10 @@ fn addresses(context: &Context) -> Result<Vec<retry::Address>, CommandError> {
     endpoints(context, |endpoint| endpoint.tls_config(tls.clone()))
 }
 
-fn endpoints(context: &Context, with_tls: impl Fn(Endpoint) -> Result<Endpoint, tonic::transport::Error>) -> Result<Vec<retry::Address>, CommandError> {
+fn endpoints(
+    context: &Context,
+    with_tls: impl Fn(Endpoint) -> Result<Endpoint, tonic::transport::Error>,
+) -> Result<Vec<retry::Address>, CommandError> {
     let resolve = |address: &String| -> Result<retry::Address, CommandError> {
         let endpoint = Endpoint::from_shared(format!("https://{address}"))
             .and_then(&with_tls)

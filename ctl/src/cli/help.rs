@@ -18,7 +18,10 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ),
     ("Networks and volumes", &["network", "volume"]),
     ("Run services", &["deploy", "stack", "service", "secret", "config", "registry", "trust"]),
-    ("Operate the cluster", &["dev", "cluster", "node", "controller", "backup", "user", "issuer", "audit", "import"]),
+    (
+        "Operate the cluster",
+        &["dev", "cluster", "node", "controller", "backup", "user", "issuer", "audit", "import"],
+    ),
     ("Monitor and troubleshoot", &["status", "dashboard", "top", "stats", "events", "alert", "support"]),
     ("Inspect a host", &["info", "system", "version"]),
     ("Set up ctl", &["context", "completion"]),

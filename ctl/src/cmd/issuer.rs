@@ -14,7 +14,8 @@ use crate::global::Global;
 use crate::output::{self, Row};
 
 /// The hosted services for CI, by their kind.
-const HOSTED: [(&str, &str); 2] = [("github", "https://token.actions.githubusercontent.com"), ("gitlab", "https://gitlab.com")];
+const HOSTED: [(&str, &str); 2] =
+    [("github", "https://token.actions.githubusercontent.com"), ("gitlab", "https://gitlab.com")];
 
 /// Manage the providers of single sign-on
 #[derive(Debug, clap::Subcommand)]
@@ -80,8 +81,12 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Add(args) => add(global, args).await?,
         Command::Ls => {
             let v1::ListIssuersResponse { issuers, root, audience } = list(global).await?;
-            let row = |v1::Issuer { name, kind, url, client_id, .. }| {
-                IssuerRow { name, kind, url, audience: if client_id.is_empty() { audience.clone() } else { client_id }, root: root.clone() }
+            let row = |v1::Issuer { name, kind, url, client_id, .. }| IssuerRow {
+                name,
+                kind,
+                url,
+                audience: if client_id.is_empty() { audience.clone() } else { client_id },
+                root: root.clone(),
             };
             output::list(global.output, &Vec::from_iter(issuers.into_iter().map(row)));
         }
@@ -105,7 +110,9 @@ async fn add(global: &Global, args: AddArgs) -> Result<(), CommandError> {
     let name = args.name;
     let (kind, hosted_url) = match args.client_id {
         Some(_) => ("oidc", ""),
-        None => HOSTED.into_iter().find(|(kind, _)| kind == args.ci.as_ref().unwrap_or(&name)).ok_or_else(|| super::usage("give --client-id for a provider of people, or --ci for one of CI jobs"))?,
+        None => HOSTED.into_iter().find(|(kind, _)| kind == args.ci.as_ref().unwrap_or(&name)).ok_or_else(
+            || super::usage("give --client-id for a provider of people, or --ci for one of CI jobs"),
+        )?,
     };
     let issuer = v1::Issuer {
         name: name.clone(),
@@ -115,14 +122,20 @@ async fn add(global: &Global, args: AddArgs) -> Result<(), CommandError> {
         ca: read(args.ca.as_deref())?,
         scopes: args.scopes,
     };
-    let request = v1::SetIssuerRequest { issuer: Some(issuer), client_secret: read(args.client_secret_file.as_deref())? };
+    let request = v1::SetIssuerRequest {
+        issuer: Some(issuer),
+        client_secret: read(args.client_secret_file.as_deref())?,
+    };
     let added = client(global).await?.set_issuer(request).await?.into_inner();
     output::line(&name);
     output::warnings(&added.warnings);
     let claims = match kind {
         "github" => "repository_id=NUMBER ref=refs/heads/main",
         "gitlab" => {
-            output::note(&format!("a job needs:  id_tokens: {{ROADSTEAD_ID_TOKEN: {{aud: {}}}}}", added.audience));
+            output::note(&format!(
+                "a job needs:  id_tokens: {{ROADSTEAD_ID_TOKEN: {{aud: {}}}}}",
+                added.audience
+            ));
             "project_id=NUMBER ref=main"
         }
         _ => {
@@ -139,7 +152,8 @@ async fn add(global: &Global, args: AddArgs) -> Result<(), CommandError> {
 /// The text of a file, without what editors add around it.
 fn read(path: Option<&Path>) -> Result<String, CommandError> {
     let Some(path) = path else { return Ok(String::new()) };
-    let bytes = input::read_or_stdin(path, input::MAX_BYTES).map_err(|error| CommandError::file(path, &error))?;
+    let bytes =
+        input::read_or_stdin(path, input::MAX_BYTES).map_err(|error| CommandError::file(path, &error))?;
     match str::from_utf8(&bytes).map(|text| text.trim_start_matches('\u{feff}').trim()) {
         Ok(text) if !text.is_empty() && !text.contains('\0') => Ok(text.to_owned()),
         _ => Err(super::usage(format!("{} is empty, or is not saved as UTF-8", path.display()))),

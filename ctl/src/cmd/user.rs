@@ -8,7 +8,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use proto::v1::users_client::UsersClient;
-use proto::v1::{CheckUserRequest, CreateUserRequest, ListUsersRequest, RemoveUserRequest, RenewUserRequest, Tenancy, UpdateUserRequest, User};
+use proto::v1::{
+    CheckUserRequest, CreateUserRequest, ListUsersRequest, RemoveUserRequest, RenewUserRequest, Tenancy,
+    UpdateUserRequest, User,
+};
 use serde::Serialize;
 
 use self::bundle::Bundle;
@@ -68,36 +71,36 @@ pub enum Command {
 /// Create a user and write their credentials to a directory
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
-        /// Role of the user: viewer (read-only), operator (can also change services, networks, secrets and
-        /// configs) or admin (full access)
-        #[arg(long, value_name = "ROLE", default_value = "viewer")]
-        role: String,
-        /// Restrict the user to this stack: a name, or a prefix followed by "*". STACK=viewer makes it read-only
-        #[arg(long = "stack", value_name = "STACK[=ROLE]", conflicts_with = "services")]
-        stacks: Vec<String>,
-        /// Allow the user to change and read the logs of only these services: a name,
-        /// or a prefix followed by "*"
-        #[arg(long = "service", value_name = "PATTERN")]
-        services: Vec<String>,
-        /// Allow the user's services this access to the host, or a viewer to see environment values (env);
-        /// see `ctl user allow` for the rules
-        #[arg(long = "allow", value_name = "RULE")]
-        allowed: Vec<String>,
-        /// Let the Docker socket of this node act as the user in `docker service`, `docker stack` and the
-        /// other Swarm commands; "*" for all nodes
-        #[arg(long = "docker-socket", value_name = "NODE")]
-        nodes: Vec<String>,
-        /// Days until the certificate expires, at most 365
-        #[arg(long, default_value_t = 90, value_name = "DAYS")]
-        days: u32,
-        /// Directory to write the credentials to, which must not exist yet, or - for standard output. Optional with --docker-socket
-        #[arg(long, value_name = "DIR", required_unless_present_any = ["nodes", "no_bundle"])]
-        out: Option<PathBuf>,
-        /// Write no credentials: the user is for single sign-on (ctl user trust)
-        #[arg(long, conflicts_with = "out")]
-        no_bundle: bool,
-        /// User name; may contain a-z, 0-9, "-", "_", "." and "@"
-        name: String,
+    /// Role of the user: viewer (read-only), operator (can also change services, networks, secrets and
+    /// configs) or admin (full access)
+    #[arg(long, value_name = "ROLE", default_value = "viewer")]
+    role: String,
+    /// Restrict the user to this stack: a name, or a prefix followed by "*". STACK=viewer makes it read-only
+    #[arg(long = "stack", value_name = "STACK[=ROLE]", conflicts_with = "services")]
+    stacks: Vec<String>,
+    /// Allow the user to change and read the logs of only these services: a name,
+    /// or a prefix followed by "*"
+    #[arg(long = "service", value_name = "PATTERN")]
+    services: Vec<String>,
+    /// Allow the user's services this access to the host, or a viewer to see environment values (env);
+    /// see `ctl user allow` for the rules
+    #[arg(long = "allow", value_name = "RULE")]
+    allowed: Vec<String>,
+    /// Let the Docker socket of this node act as the user in `docker service`, `docker stack` and the
+    /// other Swarm commands; "*" for all nodes
+    #[arg(long = "docker-socket", value_name = "NODE")]
+    nodes: Vec<String>,
+    /// Days until the certificate expires, at most 365
+    #[arg(long, default_value_t = 90, value_name = "DAYS")]
+    days: u32,
+    /// Directory to write the credentials to, which must not exist yet, or - for standard output. Optional with --docker-socket
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["nodes", "no_bundle"])]
+    out: Option<PathBuf>,
+    /// Write no credentials: the user is for single sign-on (ctl user trust)
+    #[arg(long, conflicts_with = "out")]
+    no_bundle: bool,
+    /// User name; may contain a-z, 0-9, "-", "_", "." and "@"
+    name: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -119,8 +122,16 @@ struct UserRow {
 impl From<User> for UserRow {
     fn from(user: User) -> Self {
         Self {
-            created: time::rfc3339(user.created_at_ms), stacks: shown::stacks(&user), stacks_cell: shown::stacks_cell(&user), quota: shown::quota(&user), sign_on: shown::sign_on(&user),
-            name: user.name, role: user.role, services: user.services, allowed: user.allowed, docker_sockets: user.nodes,
+            created: time::rfc3339(user.created_at_ms),
+            stacks: shown::stacks(&user),
+            stacks_cell: shown::stacks_cell(&user),
+            quota: shown::quota(&user),
+            sign_on: shown::sign_on(&user),
+            name: user.name,
+            role: user.role,
+            services: user.services,
+            allowed: user.allowed,
+            docker_sockets: user.nodes,
         }
     }
 }
@@ -130,9 +141,23 @@ impl Row for UserRow {
         vec!["NAME", "ROLE", "SERVICES", "CREATED", "DOCKER SOCKETS", "STACKS", "RULES", "QUOTA", "SIGN-ON"]
     }
     fn cells(&self) -> Vec<String> {
-        let services = if self.services.is_empty() && self.stacks.is_none() { "all".to_owned() } else { self.services.join(", ") };
+        let services = if self.services.is_empty() && self.stacks.is_none() {
+            "all".to_owned()
+        } else {
+            self.services.join(", ")
+        };
         let stacks = if self.services.is_empty() { self.stacks_cell.clone() } else { String::new() };
-        vec![self.name.clone(), self.role.clone(), services, self.created.clone(), self.docker_sockets.join(", "), stacks, self.allowed.join(" "), self.quota.join(" "), self.sign_on.join("; ")]
+        vec![
+            self.name.clone(),
+            self.role.clone(),
+            services,
+            self.created.clone(),
+            self.docker_sockets.join(", "),
+            stacks,
+            self.allowed.join(" "),
+            self.quota.join(" "),
+            self.sign_on.join("; "),
+        ]
     }
 }
 
@@ -151,7 +176,11 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             can(&mut client, CheckUserRequest { user: name, service: object, action, kind }).await?;
         }
         Command::Can { name, action: service, .. } => {
-            can(&mut client, CheckUserRequest { user: name, service, action: "change".into(), kind: "service".into() }).await?;
+            can(
+                &mut client,
+                CheckUserRequest { user: name, service, action: "change".into(), kind: "service".into() },
+            )
+            .await?;
         }
         Command::Rekey { days, out, name } => {
             let bundle = Bundle::new(&out)?;
@@ -174,7 +203,10 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
                 client.remove_user(RemoveUserRequest { name: name.clone() }).await?;
                 output::line(&name);
                 if let Some(person) = users.iter().find(|user| user.name == name && !user.issuer.is_empty()) {
-                    output::warnings(&[format!("{name} is logged out, but can log in again until you also remove their access at {}", person.issuer)]);
+                    output::warnings(&[format!(
+                        "{name} is logged out, but can log in again until you also remove their access at {}",
+                        person.issuer
+                    )]);
                 }
             }
         }
@@ -192,7 +224,10 @@ async fn can(client: &mut UsersClient, request: CheckUserRequest) -> Result<(), 
         other => other,
     };
     if !verdict.reasons.is_empty() {
-        return Err(CommandError::new(Kind::Denied, format!("user {user} may not {verb} {kind} {name}: {}", verdict.reasons.join("; "))));
+        return Err(CommandError::new(
+            Kind::Denied,
+            format!("user {user} may not {verb} {kind} {name}: {}", verdict.reasons.join("; ")),
+        ));
     }
     output::line(&format!("user {user} may {verb} {kind} {name}"));
     if !verdict.allowed_by.is_empty() {
@@ -213,7 +248,15 @@ async fn create(global: &Global, client: &mut UsersClient, args: CreateArgs) -> 
         rights::add_stacks(&mut tenancy, &role, &stacks)?;
         check_knows_teams(global).await?;
     }
-    let user = User { name: name.clone(), role, services, allowed, nodes: nodes.clone(), tenancy: Some(tenancy), ..User::default() };
+    let user = User {
+        name: name.clone(),
+        role,
+        services,
+        allowed,
+        nodes: nodes.clone(),
+        tenancy: Some(tenancy),
+        ..User::default()
+    };
     let bundle = out.as_deref().map(Bundle::new).transpose()?;
     let csr_der = bundle.as_ref().map(Bundle::request).transpose()?.unwrap_or_default();
     let made = client.create_user(CreateUserRequest { user: Some(user), csr_der, days }).await?.into_inner();

@@ -25,7 +25,7 @@ use proto::v1::volumes_client::VolumesClient;
 
 use super::usage;
 use crate::context::Config;
-use crate::error::{CommandError, Kind};
+use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::flag::WithOutputFlag;
 use crate::output::rows::VolumeRow;
@@ -140,5 +140,3 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     }
     Ok((key.to_owned(), value.to_owned()))
 }
-
-/// A wrong command line.

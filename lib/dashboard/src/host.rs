@@ -42,7 +42,10 @@ pub trait Sessions: Send + Sync + 'static {
     }
 
     /// Begins a login at one of them.
-    async fn begin_sign_on(&self, _: proto::v1::BeginLoginRequest) -> Result<proto::v1::BeginLoginResponse, Status> {
+    async fn begin_sign_on(
+        &self,
+        _: proto::v1::BeginLoginRequest,
+    ) -> Result<proto::v1::BeginLoginResponse, Status> {
         Err(Status::not_found("this dashboard has no single sign-on"))
     }
 

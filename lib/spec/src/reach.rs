@@ -7,7 +7,9 @@ use crate::mount::{Kind, Mount, backing};
 pub fn leads_to_the_host(isolation: &Isolation, mounts: &[Mount]) -> bool {
     let confinement = &isolation.confinement;
     let modes = &isolation.namespaces;
-    let has_mounts = mounts.iter().any(|mount| mount.kind == Kind::Bind || backing::is_of_host(|key| mount.volume.options.get(key)));
+    let has_mounts = mounts
+        .iter()
+        .any(|mount| mount.kind == Kind::Bind || backing::is_of_host(|key| mount.volume.options.get(key)));
     // Tasks of stacks have NET_RAW by default, and it counts only on the container's own network.
     let has_capabilities = confinement.cap_add.iter().any(|name| capability_name(name) != "NET_RAW");
     let is_trusted = confinement.privileged
@@ -27,7 +29,7 @@ pub fn leads_to_the_host(isolation: &Isolation, mounts: &[Mount]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-use crate::task::TaskOptions;
+    use crate::task::TaskOptions;
 
     #[test]
     fn an_ordinary_container_leads_nowhere_and_any_other_to_its_host() {

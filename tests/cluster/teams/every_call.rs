@@ -13,7 +13,9 @@ use prost::Message as _;
 use prost::bytes::Bytes;
 use proto::rpc::frames;
 use proto::rules::{Callers, Daemon, Object, RPCS, Rpc};
-use protox::prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
+use protox::prost_reflect::{
+    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value,
+};
 use tonic::codegen::http;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, Status};
@@ -28,7 +30,10 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// The calls that get no verdict here, and why none is needed.
 const WITHOUT_OWNER: [(&str, &str); 5] = [
     ("they are about the caller's own logins", "RenewUser LogOut CreateLoginLink"),
-    ("they answer that another's object does not exist", "RevokeRegistryToken RemoveSilence ListImageBlobs ReadImageBlob"),
+    (
+        "they answer that another's object does not exist",
+        "RevokeRegistryToken RemoveSilence ListImageBlobs ReadImageBlob",
+    ),
     ("it takes the random ID of an exec", "Kill"),
     ("they make a new image; `work.rs` tests what a build reaches", "ReceiveImage Solve Session Status"),
     ("it describes the API", "ServerReflectionInfo"),
@@ -36,7 +41,7 @@ const WITHOUT_OWNER: [(&str, &str); 5] = [
 
 /// All that a call could change, as an administrator sees it.
 const SNAPSHOT: &str = "ctl service inspect marked_db; ctl service ls -q; ctl secret inspect marked_keys; ctl config inspect marked_app
-    ctl secret ls -q; ctl config ls -q; ctl network ls --cluster; ctl user ls; ctl issuer ls; ctl trust ls; ctl node ls -q
+    ctl secret ls -q; ctl config ls -q; ctl network ls -f scope=swarm; ctl user ls; ctl issuer ls; ctl trust ls; ctl node ls -q
     ctl stack revisions marked -o json; ctl volume trash -o json; ctl volume snapshots marked_data -o json
     ctl alert ls -o json | jq .silences; ctl registry tags marked/db -o json; ctl registry token ls -o json
     on n0 ps -aq; on n0 images -q; on n0 volume ls -q; on n0 diff $(on n0 ps -q); on n0 exec $(on n0 ps -q) ls -l /data";
@@ -71,10 +76,18 @@ impl Planted {
 
     fn value(&self, rpc: &Rpc, field: &FieldDescriptor, depth: usize) -> Option<Value> {
         let value = match (field.kind(), field.name()) {
-            (Kind::String, name) => Value::String(Some(self.text(rpc, name)).filter(|text| !text.is_empty())?.to_owned()),
-            (Kind::Bytes, "path") => Value::Bytes(if rpc.object == Object::Volume { "keys" } else { "/data" }.into()),
-            (Kind::Message(inner), _) if depth < 2 && !field.is_map() => Value::Message(self.filled(rpc, &inner, depth + 1)),
-            (Kind::Enum(_), "kind") if rpc.object == Object::Secret => Value::EnumNumber(proto::v1::FileKind::Config.into()),
+            (Kind::String, name) => {
+                Value::String(Some(self.text(rpc, name)).filter(|text| !text.is_empty())?.to_owned())
+            }
+            (Kind::Bytes, "path") => {
+                Value::Bytes(if rpc.object == Object::Volume { "keys" } else { "/data" }.into())
+            }
+            (Kind::Message(inner), _) if depth < 2 && !field.is_map() => {
+                Value::Message(self.filled(rpc, &inner, depth + 1))
+            }
+            (Kind::Enum(_), "kind") if rpc.object == Object::Secret => {
+                Value::EnumNumber(proto::v1::FileKind::Config.into())
+            }
             (Kind::Uint64, "id" | "since_ms" | "since_ns") => Value::U64(1),
             (Kind::Bool, "all" | "with_plain" | "details") => Value::Bool(true),
             _ => return None,
@@ -84,7 +97,9 @@ impl Planted {
 
     fn filled(&self, rpc: &Rpc, kind: &MessageDescriptor, depth: usize) -> DynamicMessage {
         let mut message = DynamicMessage::new(kind.clone());
-        for (field, value) in kind.fields().filter_map(|field| Some((field.clone(), self.value(rpc, &field, depth)?))) {
+        for (field, value) in
+            kind.fields().filter_map(|field| Some((field.clone(), self.value(rpc, &field, depth)?)))
+        {
             message.set_field(&field, value);
         }
         message
@@ -97,7 +112,11 @@ impl Planted {
         let kind = service.methods().find(|method| method.name() == rpc.method()).unwrap().input();
         all.insert(self.filled(rpc, &kind, 0).encode_to_vec());
         for field in kind.fields() {
-            let choices = field.kind().as_enum().filter(|_| !field.is_list()).map(|all| Vec::from_iter(all.values().map(|it| Value::EnumNumber(it.number()))));
+            let choices = field
+                .kind()
+                .as_enum()
+                .filter(|_| !field.is_list())
+                .map(|all| Vec::from_iter(all.values().map(|it| Value::EnumNumber(it.number()))));
             for value in choices.unwrap_or_else(|| Vec::from_iter(self.value(rpc, &field, 0))) {
                 let mut alone = DynamicMessage::new(kind.clone());
                 alone.set_field(&field, value);
@@ -118,12 +137,15 @@ struct Outcome {
 async fn call(channel: Channel, rpc: &Rpc, message: Vec<u8>) -> Outcome {
     let sent = String::from_utf8_lossy(&message).into_owned();
     let body = frames::request_body(stream::iter([Ok(Box::new(Bytes::from(message)) as _)]).boxed());
-    let request = http::Request::post(rpc.path).header("content-type", "application/grpc").header("roadstead-node", "n0");
+    let request = http::Request::post(rpc.path)
+        .header("content-type", "application/grpc")
+        .header("roadstead-node", "n0");
     let mut said = String::new();
     let read = async {
         let response = channel.oneshot(request.body(body).unwrap());
         // These wait for a container's end and for a build.
-        let patience = if ["WaitContainer", "Status"].contains(&rpc.method()) { 3 * SILENCE } else { Duration::MAX };
+        let patience =
+            if ["WaitContainer", "Status"].contains(&rpc.method()) { 3 * SILENCE } else { Duration::MAX };
         let Ok(response) = tokio::time::timeout(patience, response).await else { return Ok(()) };
         let response = response.unwrap();
         Status::from_header_map(response.headers()).map_or(Ok(()), Err)?;
@@ -134,19 +156,31 @@ async fn call(channel: Channel, rpc: &Rpc, message: Vec<u8>) -> Outcome {
         Ok::<_, Status>(())
     };
     let status = read.await.err().unwrap_or(Status::ok(""));
-    let words = status.message().split(' ').filter(|word| !sent.contains(word.trim_matches(['"', ':', ';', ','])));
+    let words =
+        status.message().split(' ').filter(|word| !sent.contains(word.trim_matches(['"', ':', ';', ','])));
     said.extend(words.flat_map(|word| [" ", word]));
     Outcome { code: status.code(), said }
 }
 
 /// The outcomes of all requests of one user, by call.
 async fn call_all(address: &str, bundle: &Path, planted: &Planted) -> BTreeMap<&'static str, Vec<Outcome>> {
-    let [root, cert, key] = ["root.pem", "cert.pem", "key.pem"].map(|name| std::fs::read(bundle.join(name)).unwrap());
-    let tls = ClientTlsConfig::new().domain_name("controller.roadstead").ca_certificate(Certificate::from_pem(root)).identity(Identity::from_pem(cert, key));
-    let channel = Endpoint::from_shared(format!("https://{address}")).unwrap().tls_config(tls).unwrap().connect().await.unwrap();
+    let [root, cert, key] =
+        ["root.pem", "cert.pem", "key.pem"].map(|name| std::fs::read(bundle.join(name)).unwrap());
+    let tls = ClientTlsConfig::new()
+        .domain_name("controller.roadstead")
+        .ca_certificate(Certificate::from_pem(root))
+        .identity(Identity::from_pem(cert, key));
+    let channel = Endpoint::from_shared(format!("https://{address}"))
+        .unwrap()
+        .tls_config(tls)
+        .unwrap()
+        .connect()
+        .await
+        .unwrap();
     let pool = DescriptorPool::decode(proto::reflection::DESCRIPTORS).unwrap();
     let calls = RPCS.iter().map(async |rpc| {
-        let requests = planted.requests(&pool, rpc).into_iter().map(|request| call(channel.clone(), rpc, request));
+        let requests =
+            planted.requests(&pool, rpc).into_iter().map(|request| call(channel.clone(), rpc, request));
         (rpc.path, futures::future::join_all(requests).await)
     });
     stream::iter(calls).buffer_unordered(16).collect().await
@@ -157,7 +191,8 @@ fn fault(user: &str, rpc: &Rpc, outcomes: &[Outcome]) -> Option<&'static str> {
     let has = |code| outcomes.iter().any(|outcome| outcome.code == code);
     let all = |code| outcomes.iter().all(|outcome| outcome.code == code);
     let shows = |marker| outcomes.iter().any(|outcome| outcome.said.contains(marker));
-    let is_exempt = rpc.path != "/roadstead.v1.Exec/Session" && WITHOUT_OWNER.iter().any(|(_, calls)| calls.split(' ').any(|name| name == rpc.method()));
+    let is_exempt = rpc.path != "/roadstead.v1.Exec/Session"
+        && WITHOUT_OWNER.iter().any(|(_, calls)| calls.split(' ').any(|name| name == rpc.method()));
     let is_build = rpc.object == Object::Build && is_exempt && user == "team";
     let is_covered = match user {
         _ if !rpc.is_offered_by(Daemon::Controller) => all(Code::Unimplemented),
@@ -181,7 +216,7 @@ fn no_call_changes_or_shows_another_teams_objects() {
         shell.run("ctl user create viewer --out viewer; ctl user create stack-viewer --role operator --stack shop --stack marked=viewer --out stack-viewer");
         shell.run("ctl user create removed --role admin --out removed; ctl user rm removed; ctl user create env --allow env --out env");
         shell.run("ctl volume backup marked_data; ctl volume clone marked_data marked_old; ctl volume rm marked_old");
-        shell.run("ctl alert silence --stack marked marked_db; ctl registry token create marked_token --repository marked");
+        shell.run("ctl alert silence --for 1h --stack marked; ctl registry token create marked_token --repository marked");
         let planted = Planted {
             container: shell.run("on n0 ps -q"),
             task: cluster.running("marked_db")[0]["id"].as_str().unwrap().to_owned(),
@@ -195,18 +230,26 @@ fn no_call_changes_or_shows_another_teams_objects() {
         let calling = shell.host.spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             let as_user = async |user: &str| call_all(&address, &root.join(user), &planted).await;
-            runtime.block_on(futures::future::join_all(users.into_iter().chain(["env"]).map(|user| as_user(user))))
+            runtime.block_on(futures::future::join_all(
+                users.into_iter().chain(["env"]).map(|user| as_user(user)),
+            ))
         });
         let mut results = calling.join().unwrap();
 
         // The same requests do find the markers, for a user who may see them.
         let control = results.pop().unwrap();
-        let count = |marker| control.values().filter(|all| all.iter().any(|it| it.code == Code::Ok && it.said.contains(marker))).count();
+        let count = |marker| {
+            control
+                .values()
+                .filter(|all| all.iter().any(|it| it.code == Code::Ok && it.said.contains(marker)))
+                .count()
+        };
         assert!(count("marked") >= 25 && count("sesame") >= 8, "{} {}", count("marked"), count("sesame"));
         let mut faults = String::new();
         for (user, calls) in users.into_iter().zip(results) {
             for (rpc, why) in RPCS.iter().filter_map(|rpc| Some((rpc, fault(user, rpc, &calls[rpc.path])?))) {
-                faults += &format!("{user} {}: {why}: {:.1500}\n", rpc.path, format!("{:?}", calls[rpc.path]));
+                faults +=
+                    &format!("{user} {}: {why}: {:.1500}\n", rpc.path, format!("{:?}", calls[rpc.path]));
             }
         }
         assert!(faults.is_empty(), "{faults}");

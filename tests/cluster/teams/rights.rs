@@ -21,10 +21,14 @@ fn a_lost_right_ends_shells_streams_and_tokens_also_through_a_follower() {
         shell.run(&format!("(set +e; {script}; echo ended $?) >{name}.out 2>&1 &"));
         shell.until(&format!("cat {name}.out"), text);
     };
-    for (user, flags) in [("removed", ""), ("demoted", ""), ("moved", "--stack shop"), ("kept", "--stack shop")] {
+    for (user, flags) in
+        [("removed", ""), ("demoted", ""), ("moved", "--stack shop"), ("kept", "--stack shop")]
+    {
         shell.run(&format!("ctl user create {user} --role operator {flags} --out {user}"));
         shell.until(&format!("as {user} service ls"), "shop_db");
-        let script = format!("as {user} exec shop_db.1 sh -c 'trap \"\" HUP; echo open; until [ -e /go ]; do sleep 1; done; echo {user}'");
+        let script = format!(
+            "as {user} exec shop_db.1 sh -c 'trap \"\" HUP; echo open; until [ -e /go ]; do sleep 1; done; echo {user}'"
+        );
         in_background(user, &script, "open");
     }
     in_background("log", "as removed logs --follow shop_db.1", "early");
@@ -35,7 +39,9 @@ fn a_lost_right_ends_shells_streams_and_tokens_also_through_a_follower() {
     shell.says("ctl user role demoted viewer", "revoked the registry token push");
     for name in ["removed", "demoted", "moved", "log", "events"] {
         shell.until(&format!("cat {name}.out"), "ended");
-        shell.run(&format!("grep -E 'was removed|permissions have changed' {name}.out; ! grep 'ended 0' {name}.out"));
+        shell.run(&format!(
+            "grep -E 'was removed|permissions have changed' {name}.out; ! grep 'ended 0' {name}.out"
+        ));
     }
     shell.fails("image 2 $R/a:2", "revoked");
     shell.until("echo shells=$(ctl exec shop_db.1 ps -o args | grep -c trap).", "shells=1.");
@@ -43,7 +49,11 @@ fn a_lost_right_ends_shells_streams_and_tokens_also_through_a_follower() {
     shell.until("xargs <kept.out", "open kept ended 0");
     assert_eq!(shell.run("as moved service ls -q"), "", "the last stack leaves none, not all");
 
-    denied(&shell, "as demoted exec shop_db.1 true", "running a command in a container needs the role operator");
+    denied(
+        &shell,
+        "as demoted exec shop_db.1 true",
+        "running a command in a container needs the role operator",
+    );
     shell.says("ctl audit ls --user demoted", "needs the role operator");
     shell.run("ctl audit ls --user kept | grep 'container shop_db.1.*: sh -c trap'");
 }
@@ -52,15 +62,24 @@ fn a_lost_right_ends_shells_streams_and_tokens_also_through_a_follower() {
 fn no_change_of_a_user_and_no_advice_lifts_a_restriction_unasked() {
     with_cluster(1, |shell, _| {
         shell.run("ctl user create dmz --role operator --service 'vpn*' --allow node-label=zone=dmz --out dmz; ctl user role dmz viewer");
-        shell.says("ctl user role dmz operator", "before: viewer of services vpn*; rules: node-label=zone=dmz\nafter:  operator of services vpn*;");
+        shell.says(
+            "ctl user role dmz operator",
+            "before: viewer of services vpn*; rules: node-label=zone=dmz\nafter:  operator of services vpn*;",
+        );
         let create = "as dmz service create --detach --name vpn --constraint node.labels.zone==dmz --cap-add NET_ADMIN \
             --mount 'type=bind,source=/srv/a privileged $(id),target=/a' roadstead/hello";
         let advice = shell.run(&format!("({create} 2>&1 || true) | grep -o 'ctl user allow .*'"));
         shell.run(&format!("{advice}; {create}"));
         let rules = "ctl user ls -o json | jq -c '.[0].allowed'";
-        assert_eq!(shell.run(rules), r#"["node-label=zone=dmz","capability=NET_ADMIN","mount=/srv/a privileged $(id)"]"#);
+        assert_eq!(
+            shell.run(rules),
+            r#"["node-label=zone=dmz","capability=NET_ADMIN","mount=/srv/a privileged $(id)"]"#
+        );
         assert_eq!(shell.run("ctl audit ls --user dmz | grep -c 'may not use capability=NET_ADMIN'"), "1");
-        shell.says("ctl user allow dmz --remove capability=NET_ADMIN; ctl user ls", "node-label=zone=dmz mount=");
+        shell.says(
+            "ctl user allow dmz --remove capability=NET_ADMIN; ctl user ls",
+            "node-label=zone=dmz mount=",
+        );
         for (line, text) in [
             ("allow dmz --add node_label=zone=dmz", "write it as node-label"),
             ("allow dmz --remove privileged", "has no rule privileged"),
@@ -89,7 +108,11 @@ fn neither_a_volumes_name_nor_a_hook_leads_to_a_folder_of_the_host() {
     with_cluster(1, |shell, _| {
         shell.run("mkdir media private; echo RESTIC_PASSWORD=x >keys; ctl user create op --role operator --allow mount=$HOME/backups --out op");
         shell.run("ctl volume create --node n0 --opt type=none --opt o=bind --opt device=$HOME/media media1");
-        let create = |name: &str, source: &str| format!("service create --stop-signal KILL --name {name} --mount {source},target=/host $UP/busybox:1");
+        let create = |name: &str, source: &str| {
+            format!(
+                "service create --stop-signal KILL --name {name} --mount {source},target=/host $UP/busybox:1"
+            )
+        };
         for source in ["source=media1", "source={{.Service.Name}}", "source=media{{.Task.Slot}}"] {
             denied(shell, &format!("as op {}", create("media1", source)), "/media in service");
         }

@@ -8,16 +8,16 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use controller_api::error::ApiError;
+use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::tls::{Peer, VerifiedPeer};
 use controller_ca::{PeerName, Role};
-use controller_core::{Timestamp, generation};
+use controller_core::object::dashboard::DashboardUrl;
 use controller_core::object::sign_on::IssuerKind;
-use controller_base::caller::Caller;
+use controller_core::{Timestamp, generation};
+use dashboard::{Connection, Sessions, Transport};
 use proto::v1;
 use proto::v1::sign_on_client::SignOnClient;
-use controller_core::object::dashboard::DashboardUrl;
-use dashboard::{Connection, Sessions, Transport};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -50,7 +50,11 @@ impl Cookies {
     async fn cookie(&self, principal: &str) -> Result<String, Status> {
         let crate::Context { store, ca, .. } = &self.logins.context;
         let mut changes = store.changes();
-        let replicated = async { while revoke::current(&store.state(), &Caller::new(principal)).is_err() && changes.changed().await.is_ok() {} };
+        let replicated = async {
+            while revoke::current(&store.state(), &Caller::new(principal)).is_err()
+                && changes.changed().await.is_ok()
+            {}
+        };
         tokio::time::timeout(REPLICATION_TIMEOUT, replicated).await.map_err(|_| revoke::session_ended())?;
         let plain = format!("{principal} {}", clock().plus(session::OF_PERSON).0);
         Ok(URL_SAFE_NO_PAD.encode(ca.seal(&self.purpose(), plain.as_bytes()).map_err(ApiError::from)?))
@@ -75,12 +79,18 @@ impl Cookies {
 
     /// Calls this controller's services as a user, or as a stranger.
     fn transport(&self, user: Option<VerifiedPeer>) -> Transport {
-        let peer = Peer { address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), verified: user.map(Arc::new) };
+        let peer =
+            Peer { address: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), verified: user.map(Arc::new) };
         let identify = move |mut request: http::Request<Body>| {
             request.extensions_mut().insert(peer.clone());
             request
         };
-        Transport::new(ServiceBuilder::new().map_request(identify).layer(crate::layers(&self.logins.context)).service(self.services.clone()))
+        Transport::new(
+            ServiceBuilder::new()
+                .map_request(identify)
+                .layer(crate::layers(&self.logins.context))
+                .service(self.services.clone()),
+        )
     }
 }
 
@@ -91,7 +101,10 @@ impl Sessions for Cookies {
     }
 
     async fn log_out(&self, cookie: &str) -> Result<(), Status> {
-        let Some(user) = self.verify(cookie).filter(|user| Caller::new(&user.name.id).session().is_some()) else { return Ok(()) };
+        let Some(user) = self.verify(cookie).filter(|user| Caller::new(&user.name.id).session().is_some())
+        else {
+            return Ok(());
+        };
         SignOnClient::new(self.transport(Some(user))).log_out(v1::LogOutRequest {}).await.map(drop)
     }
 
@@ -102,7 +115,13 @@ impl Sessions for Cookies {
 
     fn providers(&self) -> Vec<String> {
         let state = self.logins.context.store.state();
-        state.sign_on().issuers.values().filter(|issuer| issuer.kind == IssuerKind::Oidc).map(|issuer| issuer.name.clone()).collect()
+        state
+            .sign_on()
+            .issuers
+            .values()
+            .filter(|issuer| issuer.kind == IssuerKind::Oidc)
+            .map(|issuer| issuer.name.clone())
+            .collect()
     }
 
     async fn begin_sign_on(&self, request: v1::BeginLoginRequest) -> Result<v1::BeginLoginResponse, Status> {

@@ -34,8 +34,15 @@ pub(super) fn restrict(user: Option<&User>, node: &Node, headers: &mut HeaderMap
         HeaderValue::try_from(user.id.to_string()).map_err(|error| Status::internal(error.to_string()))?;
     headers.insert(OPERATOR, id);
     if user.role_in("").is_none() {
-        let images = user.allowed.iter().filter_map(|rule| rule.strip_prefix("image=")).chain([controller_api::access::DEMO_IMAGE]);
-        headers.insert(IMAGES, Vec::from_iter(images).join(",").try_into().unwrap_or(HeaderValue::from_static("")));
+        let images = user
+            .allowed
+            .iter()
+            .filter_map(|rule| rule.strip_prefix("image="))
+            .chain([controller_api::access::DEMO_IMAGE]);
+        headers.insert(
+            IMAGES,
+            Vec::from_iter(images).join(",").try_into().unwrap_or(HeaderValue::from_static("")),
+        );
     }
     if user.has_rule("network=host") {
         headers.insert(HOST_NETWORK, HeaderValue::from_static("1"));

@@ -9,26 +9,48 @@ use super::guard::{Checked, Guard, Scope, check, filter};
 use super::services::messages;
 
 /// The findings about no stack that explain a team's own outage.
-const SHARED_CHECKS: [&str; 7] = ["no-leader", "recovery", "many-nodes-down", "node-down", "disk", "network-path", "node-memory"];
+const SHARED_CHECKS: [&str; 7] =
+    ["no-leader", "recovery", "many-nodes-down", "node-down", "disk", "network-path", "node-memory"];
 
 pub(super) fn guard(call: &str) -> Option<Guard> {
     Some(match call {
         // Nodes and settings, which a deploy depends on.
-        "Control/GetCluster" | "Control/ListNodes" | "Controllers/ListControllers" | "Swarm/GetSwarm" | "Roots/GetRoot"
-        | "Routes/GetRouteSettings" | "FloatingAddresses/GetFloatingAddresses" | "Trust/GetTrustPolicy" | "ClusterStatus/WatchChanges"
+        "Control/GetCluster"
+        | "Control/ListNodes"
+        | "Controllers/ListControllers"
+        | "Swarm/GetSwarm"
+        | "Roots/GetRoot"
+        | "Routes/GetRouteSettings"
+        | "FloatingAddresses/GetFloatingAddresses"
+        | "Trust/GetTrustPolicy"
+        | "ClusterStatus/WatchChanges"
         | "ServerReflection/ServerReflectionInfo" => Guard::default(),
         // The user's own logins.
-        "ClusterStatus/GetCaller" | "Users/RenewUser" | "SignOn/LogOut" | "Dashboard/CreateLoginLink" | "ClusterRegistry/ListRegistryTokens"
+        "ClusterStatus/GetCaller"
+        | "Users/RenewUser"
+        | "SignOn/LogOut"
+        | "Dashboard/CreateLoginLink"
+        | "ClusterRegistry/ListRegistryTokens"
         | "ClusterRegistry/RevokeRegistryToken" => Guard::default(),
-        "ClusterRegistry/GetRegistry" => filter::<v1::RegistrySettings>(|scope, it| it.keep_tags.retain(|name, _| sees_repository(scope, name))),
-        "ClusterRegistry/ListRepositories" => filter::<v1::ListRepositoriesResponse>(|scope, it| it.repositories.retain(|it| sees_repository(scope, &it.name))),
-        "ClusterRegistry/ListRegistryImages" => check::<v1::ListRegistryImagesRequest>(|scope, it| match sees_repository(scope, &it.repository) {
-            true => Ok(()),
-            false => pushed_image(scope, &it.repository),
+        "ClusterRegistry/GetRegistry" => filter::<v1::RegistrySettings>(|scope, it| {
+            it.keep_tags.retain(|name, _| sees_repository(scope, name))
         }),
-        "ClusterRegistry/RemoveRegistryImage" => check::<v1::RemoveRegistryImageRequest>(|scope, it| pushed_image(scope, &it.image)),
+        "ClusterRegistry/ListRepositories" => filter::<v1::ListRepositoriesResponse>(|scope, it| {
+            it.repositories.retain(|it| sees_repository(scope, &it.name))
+        }),
+        "ClusterRegistry/ListRegistryImages" => {
+            check::<v1::ListRegistryImagesRequest>(|scope, it| match sees_repository(scope, &it.repository) {
+                true => Ok(()),
+                false => pushed_image(scope, &it.repository),
+            })
+        }
+        "ClusterRegistry/RemoveRegistryImage" => {
+            check::<v1::RemoveRegistryImageRequest>(|scope, it| pushed_image(scope, &it.image))
+        }
         // Its handler counts only the user's services.
-        "ClusterStatus/GetStatus" => filter::<v1::GetStatusResponse>(|scope, it| findings(scope, &mut it.findings)).hiding_values(),
+        "ClusterStatus/GetStatus" => {
+            filter::<v1::GetStatusResponse>(|scope, it| findings(scope, &mut it.findings)).hiding_values()
+        }
         "ClusterStatus/GetNodeHealth" => filter::<v1::GetNodeHealthResponse>(|scope, it| {
             it.health.take_if(|_| !scope.sees_cluster());
             findings(scope, &mut it.findings);
@@ -36,21 +58,33 @@ pub(super) fn guard(call: &str) -> Option<Guard> {
         "ClusterStatus/ExplainAddresses" => check::<v1::ExplainAddressesRequest>(|scope, it| {
             scope.retain_services(&mut it.services);
             Ok(())
-        }).filter::<v1::ExplainAddressesResponse>(|scope, it| scope.scrub(&mut it.warnings)),
+        })
+        .filter::<v1::ExplainAddressesResponse>(|scope, it| scope.scrub(&mut it.warnings)),
         // Its handler leaves out the events of others, before it counts the tail.
         "ClusterStatus/FollowClusterEvents" => filter(cluster_events).hiding_values(),
         "Control/WatchEvents" => filter::<v1::WatchEventsResponse>(|scope, it| {
-            it.events.retain(|event| event.r#type == "node" || event.attributes.get("name").is_some_and(|name| sees(scope, &event.r#type, name)));
+            it.events.retain(|event| {
+                event.r#type == "node"
+                    || event.attributes.get("name").is_some_and(|name| sees(scope, &event.r#type, name))
+            });
         }),
-        "Usage/ListUsage" => filter::<v1::ListUsageResponse>(|scope, it| it.usages.retain(|usage| sees_usage(scope, usage.kind(), &usage.name))),
-        "Usage/GetUsageHistory" => check::<v1::GetUsageHistoryRequest>(|_, _| Ok(())).filter::<v1::GetUsageHistoryResponse>(|scope, it| {
+        "Usage/ListUsage" => filter::<v1::ListUsageResponse>(|scope, it| {
+            it.usages.retain(|usage| sees_usage(scope, usage.kind(), &usage.name))
+        }),
+        "Usage/GetUsageHistory" => check::<v1::GetUsageHistoryRequest>(|_, _| Ok(()))
+            .filter::<v1::GetUsageHistoryResponse>(|scope, it| {
             let kind = scope.request::<v1::GetUsageHistoryRequest>().kind();
             it.series.retain(|series| sees_usage(scope, kind, &series.name));
         }),
         "Alerts/ListAlerts" => filter(alerts).hiding_values(),
         "Alerts/CreateSilence" => check(create_silence),
         "Alerts/RemoveSilence" => check::<v1::RemoveSilenceRequest>(|scope, it| {
-            let silence = scope.state.alerting().silences.get(&it.id).filter(|silence| scope.sees(Kind::Stack, &silence.stack));
+            let silence = scope
+                .state
+                .alerting()
+                .silences
+                .get(&it.id)
+                .filter(|silence| scope.sees(Kind::Stack, &silence.stack));
             scope.stack(&silence.ok_or_else(|| ApiError::not_found("silence", &it.id.to_string()))?.stack)
         }),
         _ => return None,
@@ -68,7 +102,11 @@ fn sees_repository(scope: &Scope<'_>, name: &str) -> bool {
 /// With or without the registry's host.
 fn pushed_image(scope: &Scope<'_>, name: &str) -> Checked {
     let host = format!("{}/", scope.state.registry().settings.host);
-    scope.object(&Object::named(scope.state, Kind::Image, &format!("{host}{}", name.strip_prefix(&host).unwrap_or(name))))
+    scope.object(&Object::named(
+        scope.state,
+        Kind::Image,
+        &format!("{host}{}", name.strip_prefix(&host).unwrap_or(name)),
+    ))
 }
 
 fn findings(scope: &Scope<'_>, findings: &mut Vec<v1::Finding>) {
@@ -77,7 +115,11 @@ fn findings(scope: &Scope<'_>, findings: &mut Vec<v1::Finding>) {
         None => scope.sees_cluster() || SHARED_CHECKS.contains(&finding.check.as_str()),
     });
     for finding in findings {
-        messages(scope, &service_or_stack(&finding.object_type, &finding.object), [&mut finding.summary, &mut finding.command]);
+        messages(
+            scope,
+            &service_or_stack(&finding.object_type, &finding.object),
+            [&mut finding.summary, &mut finding.command],
+        );
     }
 }
 
@@ -88,7 +130,9 @@ fn service_or_stack(kind: &str, name: &str) -> String {
 
 fn cluster_events(scope: &Scope<'_>, response: &mut v1::FollowClusterEventsResponse) {
     for event in &mut response.events {
-        let about = ["service", "stack"].into_iter().find_map(|kind| Some(service_or_stack(kind, event.attributes.get(kind)?)));
+        let about = ["service", "stack"]
+            .into_iter()
+            .find_map(|kind| Some(service_or_stack(kind, event.attributes.get(kind)?)));
         messages(scope, &about.unwrap_or_default(), [&mut event.summary, &mut event.cause]);
     }
 }
@@ -116,10 +160,16 @@ fn alerts(scope: &Scope<'_>, response: &mut v1::ListAlertsResponse) {
 fn create_silence(scope: &Scope<'_>, request: &mut v1::CreateSilenceRequest) -> Checked {
     if request.stack.is_empty() {
         let name = request.object.trim_end_matches('*');
-        let stacks = [Kind::Service, Kind::Volume, Kind::Route, Kind::Stack].map(|kind| Object::named(scope.state, kind, name).stack);
-        let own = stacks.into_iter().find(|stack| !stack.is_empty() && scope.may(Action::Change, Kind::Stack, stack));
+        let stacks = [Kind::Service, Kind::Volume, Kind::Route, Kind::Stack]
+            .map(|kind| Object::named(scope.state, kind, name).stack);
+        let own = stacks
+            .into_iter()
+            .find(|stack| !stack.is_empty() && scope.may(Action::Change, Kind::Stack, stack));
         request.stack = own.unwrap_or_default().to_owned();
     }
-    scope.refuse_if(request.stack.is_empty(), "silence the alerts of others; name one of yours with --stack")?;
+    scope.refuse_if(
+        request.stack.is_empty(),
+        "silence the alerts of others; name one of yours with --stack",
+    )?;
     scope.stack(&request.stack)
 }

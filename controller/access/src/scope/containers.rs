@@ -26,30 +26,64 @@ pub(super) fn guard(call: &str) -> Option<Guard> {
         }),
         // To signal or attach to an exec takes its whole random ID, which only those learn who may enter its container.
         "Exec/Kill" => Guard::default(),
-        "NodeControl/AttachContainer" => container::<v1::AttachContainerRequest>(Exec, |it| match it.message.as_mut()? {
-            v1::attach_container_request::Message::Open(open) => Some(&mut open.container),
-            _ => None,
-        }),
-        "ContainerFiles/WriteFiles" => container::<v1::WriteFilesRequest>(Exec, |it| match it.message.as_mut()? {
-            v1::write_files_request::Message::Open(open) => Some(&mut open.container),
-            _ => None,
-        }),
+        "NodeControl/AttachContainer" => {
+            container::<v1::AttachContainerRequest>(Exec, |it| match it.message.as_mut()? {
+                v1::attach_container_request::Message::Open(open) => Some(&mut open.container),
+                _ => None,
+            })
+        }
+        "ContainerFiles/WriteFiles" => {
+            container::<v1::WriteFilesRequest>(Exec, |it| match it.message.as_mut()? {
+                v1::write_files_request::Message::Open(open) => Some(&mut open.container),
+                _ => None,
+            })
+        }
         "ContainerFiles/ReadFiles" => container::<v1::ReadFilesRequest>(Exec, |it| Some(&mut it.container)),
-        "ContainerFiles/ExportContainer" => container::<v1::ExportContainerRequest>(Exec, |it| Some(&mut it.container)),
+        "ContainerFiles/ExportContainer" => {
+            container::<v1::ExportContainerRequest>(Exec, |it| Some(&mut it.container))
+        }
         "ContainerFiles/StatFile" => container::<v1::StatFileRequest>(ReadLogs, |it| Some(&mut it.container)),
-        "ContainerFiles/ListChanges" => container::<v1::ListChangesRequest>(ReadLogs, |it| Some(&mut it.container)),
-        "ContainerPorts/ListListeners" => container::<v1::ListListenersRequest>(Read, |it| Some(&mut it.container)),
-        "NodeControl/WaitContainer" => container::<v1::WaitContainerRequest>(Read, |it| Some(&mut it.container)),
-        "NodeControl/TopContainer" => container::<v1::TopContainerRequest>(ReadLogs, |it| Some(&mut it.container)),
-        "NodeControl/ContainerUsage" => container::<v1::ContainerUsageRequest>(Read, |it| Some(&mut it.container)),
-        "NodeControl/InspectContainer" => container::<v1::InspectContainerRequest>(Read, |it| Some(&mut it.container)).filter(inspected).hiding_values(),
-        "NodeControl/ContainerLogs" => container::<v1::ContainerLogsRequest>(ReadLogs, |it| Some(&mut it.container)).filter(log_line).hiding_values(),
-        "NodeControl/ListContainers" => filter::<v1::ListContainersResponse>(|scope, it| it.containers.retain(|container| may(scope.user, Read, &owner(scope, container)))),
-        "NodeControl/ListContainerUsage" => filter::<v1::ListContainerUsageResponse>(|scope, it| it.usages.retain(|usage| may_by_name(scope, Read, &usage.name))),
+        "ContainerFiles/ListChanges" => {
+            container::<v1::ListChangesRequest>(ReadLogs, |it| Some(&mut it.container))
+        }
+        "ContainerPorts/ListListeners" => {
+            container::<v1::ListListenersRequest>(Read, |it| Some(&mut it.container))
+        }
+        "NodeControl/WaitContainer" => {
+            container::<v1::WaitContainerRequest>(Read, |it| Some(&mut it.container))
+        }
+        "NodeControl/TopContainer" => {
+            container::<v1::TopContainerRequest>(ReadLogs, |it| Some(&mut it.container))
+        }
+        "NodeControl/ContainerUsage" => {
+            container::<v1::ContainerUsageRequest>(Read, |it| Some(&mut it.container))
+        }
+        "NodeControl/InspectContainer" => {
+            container::<v1::InspectContainerRequest>(Read, |it| Some(&mut it.container))
+                .filter(inspected)
+                .hiding_values()
+        }
+        "NodeControl/ContainerLogs" => {
+            container::<v1::ContainerLogsRequest>(ReadLogs, |it| Some(&mut it.container))
+                .filter(log_line)
+                .hiding_values()
+        }
+        "NodeControl/ListContainers" => filter::<v1::ListContainersResponse>(|scope, it| {
+            it.containers.retain(|container| may(scope.user, Read, &owner(scope, container)))
+        }),
+        "NodeControl/ListContainerUsage" => filter::<v1::ListContainerUsageResponse>(|scope, it| {
+            it.usages.retain(|usage| may_by_name(scope, Read, &usage.name))
+        }),
         "Events/FollowEvents" => retain(event),
-        "NodeControl/GetInfo" => filter::<v1::GetInfoResponse>(|scope, it| it.problems.retain(|_| scope.sees_cluster())),
-        "Images/ListImageBlobs" => check::<v1::ListImageBlobsRequest>(|scope, it| local_image(scope, &it.image)),
-        "Images/ReadImageBlob" => check::<v1::ReadImageBlobRequest>(|scope, it| local_image(scope, &it.image)),
+        "NodeControl/GetInfo" => {
+            filter::<v1::GetInfoResponse>(|scope, it| it.problems.retain(|_| scope.sees_cluster()))
+        }
+        "Images/ListImageBlobs" => {
+            check::<v1::ListImageBlobsRequest>(|scope, it| local_image(scope, &it.image))
+        }
+        "Images/ReadImageBlob" => {
+            check::<v1::ReadImageBlobRequest>(|scope, it| local_image(scope, &it.image))
+        }
         // An image is stored under its digest, so it replaces nobody's.
         "Images/ReceiveImage" | "NodeControl/GetNode" => Guard::default(),
         _ => return None,
@@ -57,22 +91,35 @@ pub(super) fn guard(call: &str) -> Option<Guard> {
 }
 
 /// Asks a node which container a name means, and checks its owner. `scope` is `None` for a user who may reach all.
-pub(super) async fn find(node: Channel, name: &str, scope: Option<&Scope<'_>>, action: Action) -> Result<v1::Container, Status> {
+pub(super) async fn find(
+    node: Channel,
+    name: &str,
+    scope: Option<&Scope<'_>>,
+    action: Action,
+) -> Result<v1::Container, Status> {
     let request = v1::InspectContainerRequest { container: name.to_owned(), size: false };
     let found = NodeControlClient::new(node).inspect_container(request).await;
     let found = found.map(|response| response.into_inner().container.unwrap_or_default());
     let Some(scope) = scope else {
         // The call itself will say what is wrong.
-        return Ok(found.unwrap_or_else(|_| v1::Container { name: name.to_owned(), ..v1::Container::default() }));
+        return Ok(
+            found.unwrap_or_else(|_| v1::Container { name: name.to_owned(), ..v1::Container::default() })
+        );
     };
     // The node's own error may list containers that match.
     let container = found.map_err(|status| match status.code() {
-        Code::NotFound | Code::InvalidArgument if !scope.sees_cluster() => ApiError::not_found("container", name).into(),
+        Code::NotFound | Code::InvalidArgument if !scope.sees_cluster() => {
+            ApiError::not_found("container", name).into()
+        }
         _ => status,
     })?;
     let object = owner(scope, &container);
     let is_known = may(scope.user, Read, &object);
-    require(scope.user, action, &if is_known { object } else { Object { kind: Kind::Container, name, ..object } })?;
+    require(
+        scope.user,
+        action,
+        &if is_known { object } else { Object { kind: Kind::Container, name, ..object } },
+    )?;
     Ok(container)
 }
 

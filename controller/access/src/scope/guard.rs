@@ -18,7 +18,8 @@ pub(super) type Checked = Result<(), ApiError>;
 
 type Step<T> = Box<dyn Fn(&Scope<'_>, Bytes) -> Result<T, Status> + Send + Sync>;
 /// Replaces the container that a request names. Returns the one that it had, and the new request.
-type ContainerField = Box<dyn Fn(Bytes, String) -> Result<(Option<String>, Box<dyn Payload>), Status> + Send + Sync>;
+type ContainerField =
+    Box<dyn Fn(Bytes, String) -> Result<(Option<String>, Box<dyn Payload>), Status> + Send + Sync>;
 
 /// How one call is kept to a user's objects. The default is for a call that is about nobody's.
 #[derive(Default)]
@@ -60,7 +61,9 @@ pub(super) fn filter<T: Payload>(filter: fn(&Scope<'_>, &mut T)) -> Guard {
 
 /// A guard that passes only some messages of a stream.
 pub(super) fn retain<T: Payload>(is_kept: fn(&Scope<'_>, &T) -> bool) -> Guard {
-    let step: Step<Option<Box<dyn Payload>>> = Box::new(move |scope, bytes| Ok(is_kept(scope, &decode(bytes.clone())?).then(|| Box::new(bytes) as _)));
+    let step: Step<Option<Box<dyn Payload>>> = Box::new(move |scope, bytes| {
+        Ok(is_kept(scope, &decode(bytes.clone())?).then(|| Box::new(bytes) as _))
+    });
     Guard { response: Some(step), ..Guard::default() }
 }
 
@@ -129,7 +132,9 @@ impl<'a> Scope<'a> {
     pub(super) fn find_service(&self, name: &str) -> Result<Object<'a>, ApiError> {
         let state = self.state;
         let removed = || Some(Object::task(state, state.tasks_of_service(&name.parse().ok()?).next()?));
-        find::service(state, name).map(|service| Object::service(&service.spec)).or_else(|error| removed().ok_or(error))
+        find::service(state, name)
+            .map(|service| Object::service(&service.spec))
+            .or_else(|error| removed().ok_or(error))
     }
 
     /// The service of the task with this ID.
@@ -157,7 +162,10 @@ impl<'a> Scope<'a> {
     /// Refuses a part of a call that only users of the whole cluster may ask for.
     pub(super) fn refuse_if(&self, is_asked: bool, what: &str) -> Checked {
         match is_asked {
-            true => Err(ApiError::Denied(format!("user {} has only some stacks, and may not {what}", self.user.name))),
+            true => Err(ApiError::Denied(format!(
+                "user {} has only some stacks, and may not {what}",
+                self.user.name
+            ))),
             false => Ok(()),
         }
     }

@@ -34,7 +34,8 @@ impl HangUp {
     /// Takes the ID of the exec from the first response.
     pub(super) fn observe(&mut self, frame: &Bytes) {
         if self.watching.is_none()
-            && let Ok(ExecSessionResponse { message: Some(Message::Started(started)) }) = ExecSessionResponse::read(frame.clone())
+            && let Ok(ExecSessionResponse { message: Some(Message::Started(started)) }) =
+                ExecSessionResponse::read(frame.clone())
         {
             let (sender, dropped) = oneshot::channel();
             self.watching = Some(sender);
@@ -52,6 +53,7 @@ async fn watch(mut node: ExecClient, id: String, rights: Rights, dropped: onesho
         // First the client gets the reason, and not an exit code.
         tokio::time::sleep(KILL_DELAY).await;
         // An error means that the process has ended.
-        let _ = tokio::time::timeout(CALL_TIMEOUT, node.kill(KillExecRequest { id: id.clone(), signal })).await;
+        let _ =
+            tokio::time::timeout(CALL_TIMEOUT, node.kill(KillExecRequest { id: id.clone(), signal })).await;
     }
 }

@@ -11,9 +11,15 @@ use controller_core::{INGRESS, State, User};
 pub(super) fn foreign_names<'a>(state: &'a State, user: &'a User) -> BTreeSet<&'a str> {
     let services = state.services().flat_map(|service| {
         let object = Object::service(&service.spec);
-        service.spec.routes.iter().map(move |route| Object { kind: Kind::Route, name: &route.host, ..object }).chain([object])
+        service
+            .spec
+            .routes
+            .iter()
+            .map(move |route| Object { kind: Kind::Route, name: &route.host, ..object })
+            .chain([object])
     });
-    let volumes = state.known_volumes().map(|volume| &volume.name).chain(state.volumes().map(|record| &record.name));
+    let volumes =
+        state.known_volumes().map(|volume| &volume.name).chain(state.volumes().map(|record| &record.name));
     let all = services
         .chain(state.stack_names().into_iter().map(Object::stack))
         .chain(state.networks().map(|network| Object::network(network)))
@@ -27,11 +33,16 @@ pub(super) fn foreign_names<'a>(state: &'a State, user: &'a User) -> BTreeSet<&'
 /// Replaces each word that is one of the `names`, or a task of one, unless the user's `request` has it.
 pub(super) fn hide(text: &str, names: &BTreeSet<&str>, request: &[u8]) -> String {
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && !"_.-*".contains(c);
-    let is_secret = |name: &str| !name.is_empty() && names.contains(name) && !request.windows(name.len()).any(|typed| typed == name.as_bytes());
+    let is_secret = |name: &str| {
+        !name.is_empty()
+            && names.contains(name)
+            && !request.windows(name.len()).any(|typed| typed == name.as_bytes())
+    };
     let mut shown = String::new();
     for piece in text.split_inclusive(is_separator) {
         let word = piece.trim_end_matches(is_separator).trim_end_matches('.');
-        let is_hidden = is_secret(word) || word.split_once('.').is_some_and(|(service, _)| is_secret(service));
+        let is_hidden =
+            is_secret(word) || word.split_once('.').is_some_and(|(service, _)| is_secret(service));
         shown.extend([if is_hidden { HIDDEN } else { word }, &piece[word.len()..]]);
     }
     // That there is a similar name would let a user spell it out.
@@ -49,7 +60,10 @@ mod tests {
     fn only_whole_names_that_the_user_did_not_type_are_hidden() {
         let names = ["prod_web", "prod_db", "a.test"].into();
         for (text, shown) in [
-            ("prod_web.1.x, prod_web2 and „prod_web“ route a.test.", "<hidden>, prod_web2 and „<hidden>“ route <hidden>."),
+            (
+                "prod_web.1.x, prod_web2 and „prod_web“ route a.test.",
+                "<hidden>, prod_web2 and „<hidden>“ route <hidden>.",
+            ),
             ("may not read prod_db", "may not read prod_db"),
             ("no service \"prod_w\": did you mean \"prod_web\"?", "no service \"prod_w\""),
         ] {

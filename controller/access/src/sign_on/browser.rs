@@ -36,16 +36,30 @@ struct Ticket {
     expires: Timestamp,
 }
 
-pub(super) async fn begin(api: &SignOnApi, request: v1::BeginLoginRequest) -> Result<v1::BeginLoginResponse, Status> {
+pub(super) async fn begin(
+    api: &SignOnApi,
+    request: v1::BeginLoginRequest,
+) -> Result<v1::BeginLoginResponse, Status> {
     let state = api.context.store.state();
     let issuer = find(&state, &request.issuer)?;
     let redirect_url = request.redirect_url;
     let port = redirect_url.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.strip_suffix("/callback"));
-    if port.is_none_or(|port| port.len() > 5 || port.parse::<u16>().is_err()) && !issuers::redirect_urls(&state).contains(&redirect_url) {
-        return Err(Status::invalid_argument("redirect_url: must be http://127.0.0.1:PORT/callback, or that of a dashboard"));
+    if port.is_none_or(|port| port.len() > 5 || port.parse::<u16>().is_err())
+        && !issuers::redirect_urls(&state).contains(&redirect_url)
+    {
+        return Err(Status::invalid_argument(
+            "redirect_url: must be http://127.0.0.1:PORT/callback, or that of a dashboard",
+        ));
     }
     let provider = api.providers.get(issuer).await?;
-    let ticket = Ticket { issuer: issuer.name.clone(), redirect_url, state: random()?, nonce: random()?, verifier: random()?, expires: clock().plus(TICKET_LIFETIME) };
+    let ticket = Ticket {
+        issuer: issuer.name.clone(),
+        redirect_url,
+        state: random()?,
+        nonce: random()?,
+        verifier: random()?,
+        expires: clock().plus(TICKET_LIFETIME),
+    };
     let mut url = provider.endpoint("authorization_endpoint")?;
     url.query_pairs_mut().extend_pairs([
         ("response_type", "code"),
@@ -66,8 +80,13 @@ pub(super) async fn begin(api: &SignOnApi, request: v1::BeginLoginRequest) -> Re
 pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result<(Issuer, Claims), Status> {
     let fields: BTreeMap<_, _> = form_urlencoded::parse(query.as_bytes()).collect();
     let field = |name: &str| fields.get(name).map_or("", AsRef::as_ref);
-    let ticket = open(api, ticket).filter(|ticket| clock() < ticket.expires && ticket.state == field("state"));
-    let ticket = ticket.ok_or_else(|| Status::unauthenticated("this login was not begun here, or took more than ten minutes; begin it again"))?;
+    let ticket =
+        open(api, ticket).filter(|ticket| clock() < ticket.expires && ticket.state == field("state"));
+    let ticket = ticket.ok_or_else(|| {
+        Status::unauthenticated(
+            "this login was not begun here, or took more than ten minutes; begin it again",
+        )
+    })?;
     let issuer = find(&api.context.store.state(), &ticket.issuer)?.clone();
     if fields.contains_key("error") {
         return Err(provider::refusal(field("error"), field("error_description")));
@@ -78,7 +97,10 @@ pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result
     }
     let provider = api.providers.get(&issuer).await?;
     let tokens = provider::json(token_request(api, &issuer, &provider, &ticket, field("code"))?).await?;
-    let mut claims = api.providers.verify(&issuer, tokens["id_token"].as_str().unwrap_or_default(), &issuer.client_id).await?;
+    let mut claims = api
+        .providers
+        .verify(&issuer, tokens["id_token"].as_str().unwrap_or_default(), &issuer.client_id)
+        .await?;
     if first(&claims, "nonce") != ticket.nonce || !["", &issuer.client_id].contains(&first(&claims, "azp")) {
         return Err(Status::unauthenticated("the ID token is of another login"));
     }
@@ -89,9 +111,11 @@ pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result
     // Some providers state groups only here. If it is needed and fails, the person must not lose their groups by that.
     let state = api.context.store.state();
     let mut needed = super::trusting(&state, &issuer).flat_map(|(_, trusted)| trusted.claims.keys());
-    let lacks_some = needed.any(|name| !claims.contains_key(name) || name == "email" && !claims.contains_key("email_verified"));
+    let lacks_some = needed
+        .any(|name| !claims.contains_key(name) || name == "email" && !claims.contains_key("email_verified"));
     if let Some(url) = provider.endpoint("userinfo_endpoint").ok().filter(|_| lacks_some) {
-        let request = provider.client.get(url).bearer_auth(tokens["access_token"].as_str().unwrap_or_default());
+        let request =
+            provider.client.get(url).bearer_auth(tokens["access_token"].as_str().unwrap_or_default());
         let more = token::flatten(&provider::json(request).await?);
         if first(&more, "sub") == first(&claims, "sub") {
             claims = more.into_iter().chain(claims).collect();
@@ -100,16 +124,34 @@ pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result
     Ok((issuer, claims))
 }
 
-fn token_request(api: &SignOnApi, issuer: &Issuer, provider: &Provider, ticket: &Ticket, code: &str) -> Result<reqwest::RequestBuilder, Status> {
+fn token_request(
+    api: &SignOnApi,
+    issuer: &Issuer,
+    provider: &Provider,
+    ticket: &Ticket,
+    code: &str,
+) -> Result<reqwest::RequestBuilder, Status> {
     let mut request = provider.client.post(provider.endpoint("token_endpoint")?);
     let mut form = form_urlencoded::Serializer::new(String::new());
-    form.extend_pairs([("grant_type", "authorization_code"), ("code", code), ("redirect_uri", &ticket.redirect_url), ("code_verifier", &ticket.verifier)]);
+    form.extend_pairs([
+        ("grant_type", "authorization_code"),
+        ("code", code),
+        ("redirect_uri", &ticket.redirect_url),
+        ("code_verifier", &ticket.verifier),
+    ]);
     let encoded = |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
     match issuers::client_secret(&api.context.ca, issuer) {
-        Some(secret) if provider.offers("token_endpoint_auth_methods_supported", "client_secret_basic") != Some(false) => {
+        Some(secret)
+            if provider.offers("token_endpoint_auth_methods_supported", "client_secret_basic")
+                != Some(false) =>
+        {
             request = request.basic_auth(encoded(&issuer.client_id), Some(encoded(&secret)));
         }
-        secret => _ = form.append_pair("client_id", &issuer.client_id).extend_pairs(secret.map(|secret| ("client_secret", secret))),
+        secret => {
+            _ = form
+                .append_pair("client_id", &issuer.client_id)
+                .extend_pairs(secret.map(|secret| ("client_secret", secret)))
+        }
     }
     Ok(request.header("content-type", "application/x-www-form-urlencoded").body(form.finish()))
 }
@@ -121,19 +163,27 @@ fn open(api: &SignOnApi, ticket: &str) -> Option<Ticket> {
 
 /// The issuer for people with this name; without a name, the only one.
 fn find<'a>(state: &'a State, name: &str) -> Result<&'a Issuer, Status> {
-    let all: Vec<&Issuer> = state.sign_on().issuers.values().filter(|issuer| issuer.kind == IssuerKind::Oidc).collect();
+    let all: Vec<&Issuer> =
+        state.sign_on().issuers.values().filter(|issuer| issuer.kind == IssuerKind::Oidc).collect();
     match all[..] {
-        [] => Err(Status::failed_precondition("this cluster has no single sign-on for people; an administrator can set it up with `ctl issuer add`")),
+        [] => Err(Status::failed_precondition(
+            "this cluster has no single sign-on for people; an administrator can set it up with `ctl issuer add`",
+        )),
         [only] if name.is_empty() => Ok(only),
         _ => all.iter().copied().find(|issuer| issuer.name == name).ok_or_else(|| {
-            Status::invalid_argument(format!("choose a provider with --issuer: {}", Vec::from_iter(all.iter().map(|issuer| issuer.name.as_str())).join(", ")))
+            Status::invalid_argument(format!(
+                "choose a provider with --issuer: {}",
+                Vec::from_iter(all.iter().map(|issuer| issuer.name.as_str())).join(", ")
+            ))
         }),
     }
 }
 
 /// Some providers refuse a scope that they do not know.
 fn scopes(issuer: &Issuer, provider: &Provider) -> String {
-    let usual = ["profile", "email", "groups"].into_iter().filter(|scope| issuer.scopes.is_empty() && provider.offers("scopes_supported", scope).unwrap_or(*scope != "groups"));
+    let usual = ["profile", "email", "groups"].into_iter().filter(|scope| {
+        issuer.scopes.is_empty() && provider.offers("scopes_supported", scope).unwrap_or(*scope != "groups")
+    });
     let chosen = issuer.scopes.iter().map(String::as_str).filter(|scope| *scope != "openid");
     Vec::from_iter(["openid"].into_iter().chain(usual).chain(chosen)).join(" ")
 }

@@ -51,7 +51,12 @@ impl Providers {
     }
 
     /// The claims of a valid token of this issuer.
-    pub(super) async fn verify(&self, issuer: &Issuer, token: &str, audience: &str) -> Result<Claims, Status> {
+    pub(super) async fn verify(
+        &self,
+        issuer: &Issuer,
+        token: &str,
+        audience: &str,
+    ) -> Result<Claims, Status> {
         let key_id = token::header(token)?.kid;
         let mut provider = self.get(issuer).await?;
         if !provider.keys.iter().any(|key| key.common.key_id == key_id) {
@@ -63,7 +68,9 @@ impl Providers {
     async fn not_older_than(&self, age: Duration, issuer: &Issuer) -> Result<Arc<Provider>, Status> {
         let entry = Arc::clone(self.0.lock().entry(issuer.name.clone()).or_default());
         let mut entry = entry.lock().await;
-        let is_fresh = |old: &&Fetched| old.issuer == *issuer && old.at.elapsed() < if old.provider.is_ok() { age } else { RETRY_DELAY };
+        let is_fresh = |old: &&Fetched| {
+            old.issuer == *issuer && old.at.elapsed() < if old.provider.is_ok() { age } else { RETRY_DELAY }
+        };
         if let Some(fetched) = entry.as_ref().filter(is_fresh) {
             return fetched.provider.clone();
         }
@@ -75,10 +82,15 @@ impl Providers {
 impl Provider {
     pub(super) async fn fetch(issuer: &Issuer) -> Result<Self, Status> {
         let client = client(issuer)?;
-        let metadata = json(client.get(secure_url(&format!("{}/.well-known/openid-configuration", issuer.url))?)).await?;
+        let metadata =
+            json(client.get(secure_url(&format!("{}/.well-known/openid-configuration", issuer.url))?))
+                .await?;
         let stated = metadata["issuer"].as_str().unwrap_or_default();
         if stated.trim_end_matches('/') != issuer.url {
-            return Err(Status::failed_precondition(format!("the provider at {} calls itself {stated:.200?}; use that as its URL", issuer.url)));
+            return Err(Status::failed_precondition(format!(
+                "the provider at {} calls itself {stated:.200?}; use that as its URL",
+                issuer.url
+            )));
         }
         let mut provider = Self { client, metadata, keys: Vec::new() };
         let set = json(provider.client.get(provider.endpoint("jwks_uri")?)).await?;
@@ -89,7 +101,11 @@ impl Provider {
     }
 
     pub(super) fn endpoint(&self, name: &str) -> Result<Url, Status> {
-        secure_url(self.metadata[name].as_str().ok_or_else(|| Status::failed_precondition(format!("the provider names no {name}")))?)
+        secure_url(
+            self.metadata[name]
+                .as_str()
+                .ok_or_else(|| Status::failed_precondition(format!("the provider names no {name}")))?,
+        )
     }
 
     /// Whether a list of its discovery document has a value. `None` without that list.
@@ -100,15 +116,25 @@ impl Provider {
 
 /// Plain HTTP is only for a provider on the controller's own host.
 fn secure_url(text: &str) -> Result<Url, Status> {
-    let is_loopback = |host: &str| host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let url = Url::parse(text).ok().filter(|url| url.scheme() == "https" || url.scheme() == "http" && url.host_str().is_some_and(is_loopback));
-    url.ok_or_else(|| Status::invalid_argument(format!("a provider's URL must begin with https://, unlike {text:.200?}")))
+    let is_loopback = |host: &str| {
+        host == "localhost"
+            || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    };
+    let url = Url::parse(text).ok().filter(|url| {
+        url.scheme() == "https" || url.scheme() == "http" && url.host_str().is_some_and(is_loopback)
+    });
+    url.ok_or_else(|| {
+        Status::invalid_argument(format!("a provider's URL must begin with https://, unlike {text:.200?}"))
+    })
 }
 
 fn client(issuer: &Issuer) -> Result<Client, Status> {
     // reqwest takes the process's provider. An error means that there is one already.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let mut builder = Client::builder().redirect(reqwest::redirect::Policy::none()).timeout(TIMEOUT).user_agent("roadstead");
+    let mut builder = Client::builder()
+        .redirect(reqwest::redirect::Policy::none())
+        .timeout(TIMEOUT)
+        .user_agent("roadstead");
     if !issuer.ca.is_empty() {
         let certificates = Certificate::from_pem_bundle(issuer.ca.as_bytes()).unwrap_or_default();
         if certificates.is_empty() || issuer.ca.contains("PRIVATE KEY") {
@@ -116,26 +142,47 @@ fn client(issuer: &Issuer) -> Result<Client, Status> {
         }
         builder = builder.tls_certs_only(certificates);
     }
-    builder.build().map_err(|error| Status::failed_precondition(format!("cannot set up TLS: {}; is the package ca-certificates installed?", root_cause(&error))))
+    builder.build().map_err(|error| {
+        Status::failed_precondition(format!(
+            "cannot set up TLS: {}; is the package ca-certificates installed?",
+            root_cause(&error)
+        ))
+    })
 }
 
 /// Sends a request, and reads its response.
 pub(super) async fn json(request: RequestBuilder) -> Result<Value, Status> {
-    let down = |why: &dyn std::fmt::Display| Status::unavailable(format!("the controller cannot reach the login provider: {why}; bundles and open logins still work"));
-    let response = request.header("accept", "application/json").send().await.map_err(|error| down(&root_cause(&error)))?;
+    let down = |why: &dyn std::fmt::Display| {
+        Status::unavailable(format!(
+            "the controller cannot reach the login provider: {why}; bundles and open logins still work"
+        ))
+    };
+    let response = request
+        .header("accept", "application/json")
+        .send()
+        .await
+        .map_err(|error| down(&root_cause(&error)))?;
     let status = response.status();
     let url = response.url().clone();
-    let body = Limited::new(reqwest::Body::from(response), MAX_RESPONSE_BYTES).collect().await.map_err(|error| down(&error))?;
+    let body = Limited::new(reqwest::Body::from(response), MAX_RESPONSE_BYTES)
+        .collect()
+        .await
+        .map_err(|error| down(&error))?;
     let value: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
     match value["error"].as_str() {
         _ if status.is_server_error() => Err(down(&status)),
         Some(error) => Err(refusal(error, value["error_description"].as_str().unwrap_or_default())),
         None if status.is_success() && value.is_object() => Ok(value),
-        None => Err(Status::failed_precondition(format!("{url} answers {status} without the expected JSON; check the issuer's URL"))),
+        None => Err(Status::failed_precondition(format!(
+            "{url} answers {status} without the expected JSON; check the issuer's URL"
+        ))),
     }
 }
 
 /// An error of OAuth.
 pub(super) fn refusal(error: &str, description: &str) -> Status {
-    Status::unauthenticated(format!("the provider has refused the login: {error:.100} {description:.300}").replace(char::is_control, " "))
+    Status::unauthenticated(
+        format!("the provider has refused the login: {error:.100} {description:.300}")
+            .replace(char::is_control, " "),
+    )
 }

@@ -18,7 +18,12 @@ pub(crate) const OF_PERSON: Duration = Duration::from_secs(12 * 3600);
 pub(super) const OF_JOB: Duration = Duration::from_secs(3600);
 
 /// Without a certificate request, the session is for a cookie. `origin` is for the audit log.
-pub(crate) async fn begin(context: &Context, session: Session, origin: &str, csr: &[u8]) -> Result<v1::LogInResponse, ApiError> {
+pub(crate) async fn begin(
+    context: &Context,
+    session: Session,
+    origin: &str,
+    csr: &[u8],
+) -> Result<v1::LogInResponse, ApiError> {
     let state = context.store.state();
     let id = context.ids.user().to_string();
     let mut response = v1::LogInResponse {
@@ -31,7 +36,8 @@ pub(crate) async fn begin(context: &Context, session: Session, origin: &str, csr
         response.chain_der = api::issue(context, &response.principal, csr, session.expires.since(clock()))?;
         response.registry.clone_from(&state.registry().settings.host);
     }
-    let change = Change::LogIn { id: id.clone(), session: session.clone(), origin: origin.to_owned(), at: clock() };
+    let change =
+        Change::LogIn { id: id.clone(), session: session.clone(), origin: origin.to_owned(), at: clock() };
     context.store.propose_checked(super::command(change)).await?;
     if !response.registry.is_empty() {
         match registry_token(context, id, &session).await {

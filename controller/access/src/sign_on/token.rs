@@ -5,7 +5,9 @@ use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Validation, signature};
-use ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey};
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+};
 use serde_json::Value;
 use tonic::Status;
 
@@ -35,7 +37,9 @@ impl signature::Verifier<Vec<u8>> for Verifier {
                 let key = RsaPublicKeyComponents { n: n.strip_prefix(&[0]).unwrap_or(n), e };
                 key.verify(&RSA_PKCS1_2048_8192_SHA256, message, signed)
             }
-            (Algorithm::ES256, DecodingKeyKind::SecretOrDer(point)) => UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signed),
+            (Algorithm::ES256, DecodingKeyKind::SecretOrDer(point)) => {
+                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signed)
+            }
             _ => Err(ring::error::Unspecified),
         };
         verified.map_err(|_| signature::Error::new())
@@ -57,15 +61,22 @@ pub(super) fn header(token: &str) -> Result<jsonwebtoken::Header, Status> {
     if token.len() > MAX_TOKEN_BYTES {
         return Err(refused(format!("is larger than {} KiB", MAX_TOKEN_BYTES >> 10)));
     }
-    let header = jsonwebtoken::decode_header(token).ok().filter(|header| matches!(header.alg, Algorithm::RS256 | Algorithm::ES256));
+    let header = jsonwebtoken::decode_header(token)
+        .ok()
+        .filter(|header| matches!(header.alg, Algorithm::RS256 | Algorithm::ES256));
     header.ok_or_else(|| refused("is not a JWT that is signed with RS256 or ES256"))
 }
 
 /// The issuer that a token names, unverified: only to choose among those of the cluster.
 pub(super) fn claimed_issuer(token: &str) -> Result<String, Status> {
     header(token)?;
-    let claims: Value = jsonwebtoken::dangerous::insecure_decode_claims(token).map_err(|_| refused("was altered or cut off"))?;
-    Ok(claims["iss"].as_str().ok_or_else(|| refused("names no issuer"))?.trim_end_matches('/').replace(char::is_control, " "))
+    let claims: Value = jsonwebtoken::dangerous::insecure_decode_claims(token)
+        .map_err(|_| refused("was altered or cut off"))?;
+    Ok(claims["iss"]
+        .as_str()
+        .ok_or_else(|| refused("names no issuer"))?
+        .trim_end_matches('/')
+        .replace(char::is_control, " "))
 }
 
 /// The claims of a token that one of these keys has signed, for this audience.
@@ -81,12 +92,18 @@ pub(super) fn verify(token: &str, keys: &[Jwk], issuer: &str, audience: &str) ->
     validation.leeway = LEEWAY_SECONDS;
     let named = keys.iter().filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
     for key in named.filter_map(|key| DecodingKey::from_jwk(key).ok()) {
-        return match jsonwebtoken::decode::<Value>(token, &key, &validation).map_err(jsonwebtoken::errors::Error::into_kind) {
+        return match jsonwebtoken::decode::<Value>(token, &key, &validation)
+            .map_err(jsonwebtoken::errors::Error::into_kind)
+        {
             Ok(verified) => Ok(flatten(&verified.claims)),
             Err(ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm) => continue,
             Err(ErrorKind::ExpiredSignature) => Err(refused("has expired; get a new one")),
-            Err(ErrorKind::ImmatureSignature) => Err(refused("is not valid yet; check the controllers' clocks")),
-            Err(ErrorKind::InvalidAudience) => Err(refused(format!("is for another audience; it must be {audience}"))),
+            Err(ErrorKind::ImmatureSignature) => {
+                Err(refused("is not valid yet; check the controllers' clocks"))
+            }
+            Err(ErrorKind::InvalidAudience) => {
+                Err(refused(format!("is for another audience; it must be {audience}")))
+            }
             Err(ErrorKind::InvalidIssuer) => Err(refused(format!("is of another issuer than {issuer}"))),
             Err(ErrorKind::MissingRequiredClaim(name)) => Err(refused(format!("lacks the claim {name}"))),
             Err(_) => Err(refused("is malformed")),
@@ -106,7 +123,10 @@ pub(super) fn flatten(object: &Value) -> Claims {
                 claims.entry(name.to_owned()).or_default().extend(fields.keys().cloned());
                 fields.iter().for_each(|(key, field)| add(claims, &format!("{name}.{key}"), field));
             }
-            _ => claims.entry(name.to_owned()).or_default().push(value.as_str().map_or_else(|| value.to_string(), str::to_owned)),
+            _ => claims
+                .entry(name.to_owned())
+                .or_default()
+                .push(value.as_str().map_or_else(|| value.to_string(), str::to_owned)),
         }
     }
     let mut claims = Claims::new();
@@ -126,12 +146,19 @@ mod tests {
     /// Verifies a good token with one claim changed.
     fn verify_with(algorithm: &str, name: &str, value: Value) -> Result<Claims, Status> {
         let random = ring::rand::SystemRandom::new();
-        let pair = EcdsaKeyPair::from_pkcs8(&SIGNING, EcdsaKeyPair::generate_pkcs8(&SIGNING, &random).unwrap().as_ref(), &random).unwrap();
+        let pair = EcdsaKeyPair::from_pkcs8(
+            &SIGNING,
+            EcdsaKeyPair::generate_pkcs8(&SIGNING, &random).unwrap().as_ref(),
+            &random,
+        )
+        .unwrap();
         let (x, y) = pair.public_key().as_ref()[1..].split_at(32);
         let key = json!({"kty": "EC", "crv": "P-256", "x": BASE64.encode(x), "y": BASE64.encode(y)});
-        let mut claims = json!({"iss": "https://id.test/", "aud": ["other", "cluster"], "sub": "1", "exp": 1_u64 << 40});
+        let mut claims =
+            json!({"iss": "https://id.test/", "aud": ["other", "cluster"], "sub": "1", "exp": 1_u64 << 40});
         claims[name] = value;
-        let message = [json!({"alg": algorithm}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
+        let message =
+            [json!({"alg": algorithm}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
         let token = format!("{message}.{}", BASE64.encode(pair.sign(&random, message.as_bytes()).unwrap()));
         verify(&token, &[serde_json::from_value(key).unwrap()], "https://id.test", "cluster")
     }

@@ -15,18 +15,32 @@ use crate::error::ApiError;
 pub fn from_wire(state: &State, wanted: v1::User, base: User) -> Result<User, ApiError> {
     let v1::User { services, allowed, nodes, tenancy, .. } = wanted;
     allowed.iter().filter(|rule| !base.has_rule(rule)).try_for_each(|new| rule::check(new))?;
-    if let Some(wrong) = services.iter().find(|name| !base.services.contains(name) && !pattern::is_valid(name)) {
-        return Err(Refusal::Malformed(format!("{wrong:.70?} is neither a service's name nor a prefix with a \"*\"; give each one separately")).into());
+    if let Some(wrong) =
+        services.iter().find(|name| !base.services.contains(name) && !pattern::is_valid(name))
+    {
+        return Err(Refusal::Malformed(format!(
+            "{wrong:.70?} is neither a service's name nor a prefix with a \"*\"; give each one separately"
+        ))
+        .into());
     }
     let nodes: BTreeSet<String> = nodes.iter().map(|node| node_id(state, node)).collect::<Result<_, _>>()?;
-    let mut user = User { role: role(&wanted.role)?, services, allowed, nodes: nodes.into_iter().collect(), ..base };
+    let mut user =
+        User { role: role(&wanted.role)?, services, allowed, nodes: nodes.into_iter().collect(), ..base };
     if let Some(v1::Tenancy { is_restricted, stacks, quota, trusts }) = tenancy {
         let is_restricted = is_restricted || !stacks.is_empty();
-        let stacks: Result<_, SpecError> = stacks.into_iter().map(|(stack, text)| Ok((stack, role(&text)?))).collect();
+        let stacks: Result<_, SpecError> =
+            stacks.into_iter().map(|(stack, text)| Ok((stack, role(&text)?))).collect();
         user.stacks = is_restricted.then_some(stacks?);
-        let quota = quota.map(|v1::Quota { memory_bytes, nano_cpus, tasks }| Quota { memory_bytes, nano_cpus, tasks });
+        let quota = quota.map(|v1::Quota { memory_bytes, nano_cpus, tasks }| Quota {
+            memory_bytes,
+            nano_cpus,
+            tasks,
+        });
         user.quota = quota.filter(|quota| *quota != Quota::default());
-        user.trusts = trusts.into_iter().map(|v1::TrustedClaims { issuer, claims }| TrustedClaims { issuer, claims }).collect();
+        user.trusts = trusts
+            .into_iter()
+            .map(|v1::TrustedClaims { issuer, claims }| TrustedClaims { issuer, claims })
+            .collect();
     }
     Ok(user)
 }
@@ -58,8 +72,17 @@ pub fn to_wire(state: &State, user: &User) -> v1::User {
     let tenancy = v1::Tenancy {
         is_restricted: user.stacks.is_some(),
         stacks: user.stacks.iter().flatten().map(|(stack, role)| (stack.clone(), role.to_string())).collect(),
-        quota: user.quota.map(|Quota { memory_bytes, nano_cpus, tasks }| v1::Quota { memory_bytes, nano_cpus, tasks }),
-        trusts: user.trusts.iter().cloned().map(|TrustedClaims { issuer, claims }| v1::TrustedClaims { issuer, claims }).collect(),
+        quota: user.quota.map(|Quota { memory_bytes, nano_cpus, tasks }| v1::Quota {
+            memory_bytes,
+            nano_cpus,
+            tasks,
+        }),
+        trusts: user
+            .trusts
+            .iter()
+            .cloned()
+            .map(|TrustedClaims { issuer, claims }| v1::TrustedClaims { issuer, claims })
+            .collect(),
     };
     v1::User {
         id: user.id.to_string(),
@@ -71,6 +94,11 @@ pub fn to_wire(state: &State, user: &User) -> v1::User {
         created_at_ms: user.created_at.0,
         tenancy: Some(tenancy),
         issuer: user.person.as_ref().map(|person| person.issuer.clone()).unwrap_or_default(),
-        groups: user.person.iter().flat_map(|person| state.groups_of(person)).map(|group| group.name.clone()).collect(),
+        groups: user
+            .person
+            .iter()
+            .flat_map(|person| state.groups_of(person))
+            .map(|group| group.name.clone())
+            .collect(),
     }
 }

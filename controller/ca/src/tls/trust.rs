@@ -58,7 +58,8 @@ fn last_moment(leaf: &CertificateDer<'_>, now: UnixTime, absence: Duration) -> U
     let end = X509Certificate::from_der(leaf).ok().and_then(|(_, leaf)| {
         let name = crate::san_uri(&leaf).and_then(|uri| PeerName::parse(uri).ok())?;
         // A user whose login has expired is then told so, and not just disconnected.
-        let is_login = name.role == Role::User && controller_base::caller::Caller::new(&name.id).session().is_some();
+        let is_login =
+            name.role == Role::User && controller_base::caller::Caller::new(&name.id).session().is_some();
         crate::not_after(&leaf).filter(|_| name.role == Role::Node || is_login)
     });
     let end = end.and_then(|end| end.duration_since(SystemTime::UNIX_EPOCH).ok());

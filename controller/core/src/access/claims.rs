@@ -25,9 +25,13 @@ pub fn ids(kind: IssuerKind) -> &'static [&'static str] {
 /// Refuses claims that strangers could have too, or nobody.
 pub(super) fn check(kind: IssuerKind, trusted: &TrustedClaims) -> Result<(), String> {
     let claims = &trusted.claims;
-    let is_text = |text: &String| (1..=MAX_CLAIM_BYTES).contains(&text.len()) && text.trim() == text && !text.contains(char::is_control);
+    let is_text = |text: &String| {
+        (1..=MAX_CLAIM_BYTES).contains(&text.len()) && text.trim() == text && !text.contains(char::is_control)
+    };
     if !(1..=MAX_CLAIMS).contains(&claims.len()) || !claims.keys().chain(claims.values()).all(is_text) {
-        return Err(format!("give 1 to {MAX_CLAIMS} claims as NAME=VALUE, each part of 1 to {MAX_CLAIM_BYTES} bytes without spaces around it"));
+        return Err(format!(
+            "give 1 to {MAX_CLAIMS} claims as NAME=VALUE, each part of 1 to {MAX_CLAIM_BYTES} bytes without spaces around it"
+        ));
     }
     let has_id = ids(kind).iter().filter_map(|id| claims.get(*id)).any(|id| id.parse::<u64>().is_ok());
     let is_full_ref = claims.get("ref").filter(|name| *name != "*").map(|name| name.starts_with("refs/"));
@@ -47,7 +51,11 @@ pub(super) fn check(kind: IssuerKind, trusted: &TrustedClaims) -> Result<(), Str
 #[must_use]
 pub fn mismatches<'a>(kind: IssuerKind, trusted: &'a TrustedClaims, token: &Claims) -> Vec<&'a str> {
     let has = |name: &str, wanted: &str| {
-        let matches = |value: &str, wanted: &str| wanted.strip_prefix('*').map_or_else(|| pattern::matches(wanted, value), |end| value.ends_with(end));
+        let matches = |value: &str, wanted: &str| {
+            wanted
+                .strip_prefix('*')
+                .map_or_else(|| pattern::matches(wanted, value), |end| value.ends_with(end))
+        };
         token.get(name).into_iter().flatten().any(|value| match name {
             "email" => matches(&value.to_ascii_lowercase(), &wanted.to_ascii_lowercase()),
             _ => matches(value, wanted),
@@ -57,9 +65,16 @@ pub fn mismatches<'a>(kind: IssuerKind, trusted: &'a TrustedClaims, token: &Clai
     let implied = match kind {
         IssuerKind::Oidc if names("email") && !has("email_verified", "true") => Some("email_verified"),
         // Such a job has the main branch's ref, but anybody's pull request starts it.
-        IssuerKind::GitHub if has("event_name", "pull_request_target") && trusted.claims.get("event_name").is_none_or(|event| event.contains('*')) => Some("event_name"),
+        IssuerKind::GitHub
+            if has("event_name", "pull_request_target")
+                && trusted.claims.get("event_name").is_none_or(|event| event.contains('*')) =>
+        {
+            Some("event_name")
+        }
         // A tag may be called like a branch.
-        IssuerKind::GitLab if names("ref") && !names("ref_type") && !has("ref_type", "branch") => Some("ref_type"),
+        IssuerKind::GitLab if names("ref") && !names("ref_type") && !has("ref_type", "branch") => {
+            Some("ref_type")
+        }
         _ => None,
     };
     let different = trusted.claims.iter().filter(|(name, wanted)| !has(name, wanted));
@@ -73,12 +88,22 @@ mod tests {
 
     fn trusted(text: &str) -> TrustedClaims {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-        TrustedClaims { issuer: String::new(), claims: pairs.map(|(name, value)| (name.into(), value.into())).collect() }
+        TrustedClaims {
+            issuer: String::new(),
+            claims: pairs.map(|(name, value)| (name.into(), value.into())).collect(),
+        }
     }
 
     #[test]
     fn claims_that_strangers_can_have_are_not_trusted() {
-        for (kind, claims) in [(GitHub, "repository=a/b"), (GitHub, "repository_id=4*"), (GitLab, "sub=x"), (Oidc, ""), (Oidc, "email=*a.test"), (GitHub, "repository_id=4 ref=main")] {
+        for (kind, claims) in [
+            (GitHub, "repository=a/b"),
+            (GitHub, "repository_id=4*"),
+            (GitLab, "sub=x"),
+            (Oidc, ""),
+            (Oidc, "email=*a.test"),
+            (GitHub, "repository_id=4 ref=main"),
+        ] {
             assert!(check(kind, &trusted(claims)).is_err(), "{claims}");
         }
         check(GitLab, &trusted("namespace_id=7 ref=main")).unwrap();
@@ -98,7 +123,10 @@ mod tests {
             (GitLab, "ref=main", "ref=main ref_type=tag", "ref_type"),
             (GitLab, "ref=main", "ref=main ref_type=branch", ""),
         ] {
-            let token = trusted(token).claims.into_iter().map(|(name, list)| (name, list.split(',').map(Into::into).collect()));
+            let token = trusted(token)
+                .claims
+                .into_iter()
+                .map(|(name, list)| (name, list.split(',').map(Into::into).collect()));
             assert_eq!(mismatches(kind, &trusted(rule), &token.collect()).join(" "), differences, "{rule}");
         }
     }

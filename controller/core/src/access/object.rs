@@ -16,13 +16,32 @@ pub const OWNER_LABEL: &str = "roadstead.owner";
 /// The kinds of objects that have owners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
-pub enum Kind { Stack, Service, Network, Secret, Config, Volume, Image, Route, Container }
+pub enum Kind {
+    Stack,
+    Service,
+    Network,
+    Secret,
+    Config,
+    Volume,
+    Image,
+    Route,
+    Container,
+}
 
 impl Kind {
     /// The kind with this name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        let all = [Self::Stack, Self::Service, Self::Network, Self::Secret, Self::Config, Self::Volume, Self::Image, Self::Route];
+        let all = [
+            Self::Stack,
+            Self::Service,
+            Self::Network,
+            Self::Secret,
+            Self::Config,
+            Self::Volume,
+            Self::Image,
+            Self::Route,
+        ];
         all.into_iter().find(|kind| kind.name() == name)
     }
 
@@ -36,7 +55,7 @@ impl Kind {
             Self::Volume => "volume",
             Self::Image => "image",
             Self::Route => "route",
-Self::Container => "container",
+            Self::Container => "container",
         }
     }
 }
@@ -74,7 +93,9 @@ impl<'a> Object<'a> {
             Kind::Service => state.service_by_name(name).map(|service| Self::service(&service.spec)),
             Kind::Network => network().map(|network| Self::network(network)),
             // The secret of a removed volume's backups is kept.
-            Kind::Secret => file(FileKind::Secret).or(state.protection.secrets.get(name)).map(|file| Self::file(file)),
+            Kind::Secret => {
+                file(FileKind::Secret).or(state.protection.secrets.get(name)).map(|file| Self::file(file))
+            }
             Kind::Config => file(FileKind::Config).map(|file| Self::file(file)),
             Kind::Volume => of_volume(state, name).map(of_stack),
             Kind::Image => Some(Self::image(state, name)),
@@ -119,7 +140,8 @@ impl<'a> Object<'a> {
     /// In the cluster's registry, `HOST/shop` and `HOST/shop/web` belong to the stack `shop`.
     fn image(state: &State, reference: &'a str) -> Self {
         let name = image::familiar(image::split(reference).0);
-        let stack = name.split('/').nth(1).filter(|_| image::registry(reference) == state.registry.settings.host);
+        let stack =
+            name.split('/').nth(1).filter(|_| image::registry(reference) == state.registry.settings.host);
         Self { kind: Kind::Image, name, stack: stack.unwrap_or_default() }
     }
 
@@ -155,7 +177,10 @@ fn of_volume<'a>(state: &'a State, name: &'a str) -> Option<&'a str> {
         return Some(if record.slot.is_some() { &record.stack } else { "" });
     }
     let mut trash = state.protection.trash.values().flat_map(|trash| trash.entries.values());
-    let is_mounted_by_others = || services_mounting(state, name).any(|service| Object::service(&service.spec).stack != namespace(state, name));
+    let is_mounted_by_others = || {
+        services_mounting(state, name)
+            .any(|service| Object::service(&service.spec).stack != namespace(state, name))
+    };
     known
         .or_else(|| Some(labelled(&trash.find(|volume| volume.name == name)?.labels)))
         .or_else(|| is_mounted_by_others().then_some(""))
@@ -164,9 +189,14 @@ fn of_volume<'a>(state: &'a State, name: &'a str) -> Option<&'a str> {
 /// A host, or a host with a path, belongs to the stack whose services have all its routes.
 fn of_route<'a>(state: &'a State, name: &str) -> &'a str {
     let (host, path) = name.split_once('/').unwrap_or((name, ""));
-    let is_meant = |route: &container_spec::route::Route| route.host == host && (path.is_empty() || route.path.trim_start_matches('/') == path);
+    let is_meant = |route: &container_spec::route::Route| {
+        route.host == host && (path.is_empty() || route.path.trim_start_matches('/') == path)
+    };
     let services = state.services().filter(|service| service.spec.routes.iter().any(is_meant));
-    services.map(|service| Object::service(&service.spec).stack).reduce(|one, other| if one == other { one } else { "" }).unwrap_or_default()
+    services
+        .map(|service| Object::service(&service.spec).stack)
+        .reduce(|one, other| if one == other { one } else { "" })
+        .unwrap_or_default()
 }
 
 /// The stack for which a name is reserved: `shop` for `shop_db`. Stacks' names may contain `_`, so `shop_eu_db` is of

@@ -27,17 +27,28 @@ pub fn check(before: &State, after: &State, stack: &str) -> Result<(), Refusal> 
             }
             let name = resource.name;
             let amount = |spec: &ServiceSpec| (resource.of)(&per_task(spec));
-            let was_unlimited = |spec: &ServiceSpec| old.get(spec.name.as_str()).is_some_and(|old| amount(old) == 0 && tasks(before, old) >= tasks(after, spec));
+            let was_unlimited = |spec: &ServiceSpec| {
+                old.get(spec.name.as_str())
+                    .is_some_and(|old| amount(old) == 0 && tasks(before, old) >= tasks(after, spec))
+            };
             if let Some(spec) = new.values().find(|spec| amount(spec) == 0 && !was_unlimited(spec)) {
                 return Err(Refusal::Limit(format!(
-                    "service {} needs a limit for {name}, because its stack has a quota; set deploy.resources.limits.{name}", spec.name
+                    "service {} needs a limit for {name}, because its stack has a quota; set deploy.resources.limits.{name}",
+                    spec.name
                 )));
             }
-            let total = |specs: &BTreeMap<_, &ServiceSpec>| specs.values().map(|spec| amount(spec).saturating_mul(tasks(after, spec))).fold(0, u64::saturating_add);
+            let total = |specs: &BTreeMap<_, &ServiceSpec>| {
+                specs
+                    .values()
+                    .map(|spec| amount(spec).saturating_mul(tasks(after, spec)))
+                    .fold(0, u64::saturating_add)
+            };
             if total(&new) > limit.max(total(&old)) {
                 return Err(Refusal::Limit(format!(
                     "the stacks of user {} would have {}, and their quota is {}; use less, or ask an administrator (ctl user quota)",
-                    user.name, (resource.show)(total(&new)), (resource.show)(limit)
+                    user.name,
+                    (resource.show)(total(&new)),
+                    (resource.show)(limit)
                 )));
             }
         }
@@ -53,13 +64,18 @@ struct Resource {
 
 const RESOURCES: [Resource; 3] = [
     Resource { name: "tasks", of: |it| it.tasks, show: |count| format!("{count} tasks") },
-    Resource { name: "memory", of: |it| it.memory_bytes, show: |bytes| format!("{} MiB of memory", bytes.div_ceil(1 << 20)) },
+    Resource {
+        name: "memory",
+        of: |it| it.memory_bytes,
+        show: |bytes| format!("{} MiB of memory", bytes.div_ceil(1 << 20)),
+    },
     Resource { name: "cpus", of: |it| it.nano_cpus, show: |nanos| format!("{} CPUs", nanos as f64 / 1e9) },
 ];
 
 /// By name. A stack that is being deployed counts as what it will be.
 fn services<'a>(state: &'a State, user: &User) -> BTreeMap<&'a str, &'a ServiceSpec> {
-    let mut specs: BTreeMap<_, _> = state.services().map(|service| (service.spec.name.as_str(), &service.spec)).collect();
+    let mut specs: BTreeMap<_, _> =
+        state.services().map(|service| (service.spec.name.as_str(), &service.spec)).collect();
     for (stack, wanted) in state.stacks().filter_map(|stack| Some((stack, stack.wanted()?))) {
         for service in state.services_of_stack(&stack.name) {
             specs.remove(service.spec.name.as_str());

@@ -40,7 +40,9 @@ pub(crate) fn apply(state: &mut State, change: &Change) -> Result<Vec<Event>, Re
     match change {
         Change::SetIssuer(issuer) => set_issuer(state, issuer),
         Change::RemoveIssuer(name) => remove_issuer(state, name),
-        Change::SetPerson { id, name, person, at } => set_person(state, &User::new(*id, name, UserRole::Viewer, *at), person),
+        Change::SetPerson { id, name, person, at } => {
+            set_person(state, &User::new(*id, name, UserRole::Viewer, *at), person)
+        }
         Change::LogIn { id, session, origin, at } => log_in(state, id, session, origin, *at),
         Change::LogOut(id) => {
             state.begin();
@@ -94,13 +96,22 @@ fn set_person(state: &mut State, new: &User, person: &Person) -> Result<Vec<Even
     Ok([vec![Event::Noted], propagate(state)].concat())
 }
 
-fn log_in(state: &mut State, id: &str, session: &Session, origin: &str, at: Timestamp) -> Result<Vec<Event>, Refusal> {
+fn log_in(
+    state: &mut State,
+    id: &str,
+    session: &Session,
+    origin: &str,
+    at: Timestamp,
+) -> Result<Vec<Event>, Refusal> {
     let sessions = &state.sign_on.sessions;
-    if !is_valid(state, session) || session.parent.as_ref().is_some_and(|parent| !sessions.contains_key(parent)) {
+    if !is_valid(state, session)
+        || session.parent.as_ref().is_some_and(|parent| !sessions.contains_key(parent))
+    {
         return Err(Refusal::NotFound { object: "user of this login".to_owned() });
     }
     let own: Vec<_> = sessions.iter().filter(|(_, other)| other.user == session.user).collect();
-    let oldest = own.iter().min_by_key(|(_, other)| other.expires).filter(|_| own.len() >= MAX_SESSIONS_PER_USER);
+    let oldest =
+        own.iter().min_by_key(|(_, other)| other.expires).filter(|_| own.len() >= MAX_SESSIONS_PER_USER);
     let oldest = oldest.map(|(id, _)| (*id).clone());
     state.sign_on.sessions.insert_mut(id.to_owned(), session.clone());
     end_sessions(state, |id, other| other.expires <= at || oldest.as_deref() == Some(id));
@@ -108,7 +119,9 @@ fn log_in(state: &mut State, id: &str, session: &Session, origin: &str, at: Time
 }
 
 fn is_valid(state: &State, session: &Session) -> bool {
-    state.user(&session.user).is_some_and(|user| session.matched.as_ref().is_none_or(|matched| user.trusts.contains(matched)))
+    state
+        .user(&session.user)
+        .is_some_and(|user| session.matched.as_ref().is_none_or(|matched| user.trusts.contains(matched)))
 }
 
 /// Ends sessions, with those of their dashboard links and with their registry tokens.
@@ -130,10 +143,12 @@ fn end_sessions(state: &mut State, has_ended: impl Fn(&str, &Session) -> bool) {
 /// After a change of users: gives people their groups' rights, removes those without a group, and ends orphaned sessions.
 pub(super) fn propagate(state: &mut State) -> Vec<Event> {
     let users = state.users.clone();
-    let trusting: Vec<&User> = users.values().map(AsRef::as_ref).filter(|user| !user.trusts.is_empty()).collect();
+    let trusting: Vec<&User> =
+        users.values().map(AsRef::as_ref).filter(|user| !user.trusts.is_empty()).collect();
     let mut events = Vec::new();
     for (user, person) in users.values().filter_map(|user| Some((user, user.person.as_ref()?))) {
-        let groups: Vec<&User> = trusting.iter().copied().filter(|group| !group.trusts.is_disjoint(&person.matched)).collect();
+        let groups: Vec<&User> =
+            trusting.iter().copied().filter(|group| !group.trusts.is_disjoint(&person.matched)).collect();
         match with_rights(user, person, &groups) {
             Some(changed) if changed == **user => {}
             Some(changed) => {
@@ -155,9 +170,17 @@ pub(super) fn propagate(state: &mut State) -> Vec<Event> {
 fn with_rights(user: &User, person: &Person, groups: &[&User]) -> Option<User> {
     let role = groups.iter().map(|group| group.role).max()?.min(person.max_role);
     let of_cluster = groups.iter().filter(|group| group.stacks.is_none()).map(|group| group.role).max();
-    let patterns = groups.iter().flat_map(|group| group.stacks.iter().flatten()).map(|(pattern, _)| pattern.as_str());
-    let highest = |pattern: &str| Some((pattern.to_owned(), groups.iter().filter_map(|group| group.role_in(pattern)).max()?));
+    let patterns =
+        groups.iter().flat_map(|group| group.stacks.iter().flatten()).map(|(pattern, _)| pattern.as_str());
+    let highest = |pattern: &str| {
+        Some((pattern.to_owned(), groups.iter().filter_map(|group| group.role_in(pattern)).max()?))
+    };
     let stacks: BTreeMap<_, _> = patterns.chain(["*"]).filter_map(highest).collect();
     let allowed: BTreeSet<_> = groups.iter().flat_map(|group| &group.allowed).cloned().collect();
-    Some(User { role, stacks: (of_cluster < Some(role)).then_some(stacks), allowed: allowed.into_iter().collect(), ..user.clone() })
+    Some(User {
+        role,
+        stacks: (of_cluster < Some(role)).then_some(stacks),
+        allowed: allowed.into_iter().collect(),
+        ..user.clone()
+    })
 }

@@ -64,7 +64,9 @@ fn check_tenancy(state: &State, user: &User) -> Result<(), String> {
     }
     for trusted in &user.trusts {
         let issuer = state.sign_on.issuers.get(&trusted.issuer);
-        let issuer = issuer.ok_or_else(|| format!("there is no issuer {:.64?}; add it with `ctl issuer add`", trusted.issuer))?;
+        let issuer = issuer.ok_or_else(|| {
+            format!("there is no issuer {:.64?}; add it with `ctl issuer add`", trusted.issuer)
+        })?;
         super::claims::check(issuer.kind, trusted)?;
         if issuer.kind == IssuerKind::Oidc && !user.services.is_empty() {
             return Err("people cannot get the rights of a user with --service; use --stack".to_owned());
@@ -77,13 +79,16 @@ fn check_tenancy(state: &State, user: &User) -> Result<(), String> {
         return Err("a user has either --stack or --service".to_owned());
     }
     if stacks.values().chain([&user.role]).any(|role| *role == UserRole::Admin) {
-        return Err("the role admin is for the whole cluster; within a stack, an operator may do everything".to_owned());
+        return Err("the role admin is for the whole cluster; within a stack, an operator may do everything"
+            .to_owned());
     }
     if stacks.len() > MAX_STACKS {
         return Err(format!("a user has at most {MAX_STACKS} stacks; use a prefix, such as 'shop-*'"));
     }
     match stacks.keys().find(|stack| stack.len() > 64 || !pattern::is_valid(stack)) {
-        Some(stack) => Err(format!("{stack:.70?} is neither a stack's name nor a prefix with a \"*\"; give each one separately")),
+        Some(stack) => Err(format!(
+            "{stack:.70?} is neither a stack's name nor a prefix with a \"*\"; give each one separately"
+        )),
         None => Ok(()),
     }
 }

@@ -78,6 +78,7 @@ fn own_hosts(state: &State, user: Option<&User>, command: &Command) -> Result<()
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 fn audited(state: &State, command: &Command) -> AuditedAction {
     let plain = |action, object: String| AuditedAction { action, object, service: None };
     let service = |action, name: String| AuditedAction {
@@ -154,17 +155,30 @@ fn audited(state: &State, command: &Command) -> AuditedAction {
 }
 
 fn with_rights(user: &User) -> String {
-    let stacks = user.stacks.iter().flatten().map(|(stack, role)| format!(" --stack={stack}={}", user.role.min(*role)));
+    let stacks = user
+        .stacks
+        .iter()
+        .flatten()
+        .map(|(stack, role)| format!(" --stack={stack}={}", user.role.min(*role)));
     let services = user.services.iter().map(|service| format!(" --service={service}"));
     let rules = user.allowed.iter().map(|rule| format!(" {rule}"));
-    let claims = user.trusts.iter().flat_map(|trusted| trusted.claims.iter().map(|(name, value)| format!(" {}:{name}={value}", trusted.issuer)));
-    format!("user {} ({}){}", user.name, user.role, String::from_iter(stacks.chain(services).chain(rules).chain(claims)))
+    let claims = user.trusts.iter().flat_map(|trusted| {
+        trusted.claims.iter().map(|(name, value)| format!(" {}:{name}={value}", trusted.issuer))
+    });
+    format!(
+        "user {} ({}){}",
+        user.name,
+        user.role,
+        String::from_iter(stacks.chain(services).chain(rules).chain(claims))
+    )
 }
 
 fn sign_on_action(change: &sign_on::Change) -> AuditedAction {
     let audited = |action, object: String| AuditedAction { action, object, service: None };
     match change {
-        sign_on::Change::SetIssuer(issuer) => audited("set", format!("issuer {} ({})", issuer.name, issuer.url)),
+        sign_on::Change::SetIssuer(issuer) => {
+            audited("set", format!("issuer {} ({})", issuer.name, issuer.url))
+        }
         sign_on::Change::RemoveIssuer(name) => audited("remove", format!("issuer {name}")),
         _ => audited("log out", "session".to_owned()),
     }

@@ -15,10 +15,17 @@ pub(super) fn apply(state: &mut State, user: &User, command: &Command) -> Result
     match command {
         Command::ChangeStack { name, step: StackStep::Begin { revision, .. }, .. } => {
             check_owner(user, &Object::stack(name))?;
-            revision.content.services.iter().try_for_each(|service| check_hosts(state, user, &service.spec))?;
+            revision
+                .content
+                .services
+                .iter()
+                .try_for_each(|service| check_hosts(state, user, &service.spec))?;
             quota::check(state, &next, name)?;
         }
-        Command::CreateService { id, .. } | Command::UpdateService { id, .. } | Command::RollBackService { id, .. } | Command::RestoreService { id, .. } => {
+        Command::CreateService { id, .. }
+        | Command::UpdateService { id, .. }
+        | Command::RollBackService { id, .. }
+        | Command::RestoreService { id, .. } => {
             for service in state.service(id).into_iter().chain(next.service(id)) {
                 let object = Object::service(&service.spec);
                 check_owner(user, &object)?;
@@ -40,6 +47,7 @@ fn check_owner(user: &User, object: &Object<'_>) -> Result<(), Refusal> {
 }
 
 fn check_hosts(state: &State, user: &User, spec: &ServiceSpec) -> Result<(), Refusal> {
-    let refusal = |host| Refusal::NotAllowed { user: user.name.clone(), object: format!("the routes of {host}") };
+    let refusal =
+        |host| Refusal::NotAllowed { user: user.name.clone(), object: format!("the routes of {host}") };
     access::hosts::refused(state, user, spec).first().map(refusal).map_or(Ok(()), Err)
 }

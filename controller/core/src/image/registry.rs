@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use container_spec::image;
 
 use crate::access::{self, Action, Kind, Object};
-use crate::object::{ADMIN, User};
 use crate::object::registry::{Access, Registry, Token};
+use crate::object::{ADMIN, User};
 use crate::state::State;
 use crate::time::Timestamp;
 
@@ -34,7 +34,8 @@ impl State {
     pub fn token_allows(&self, token: &Token, repository: &str, wanted: Access) -> bool {
         let user = token.user.parse().ok().and_then(|id| self.user(&id));
         let user = user.filter(|user| user.stacks.is_some() || token.session.is_some());
-        token.allows(repository, wanted) && user.is_none_or(|user| self.may_access_repository(user, repository, wanted))
+        token.allows(repository, wanted)
+            && user.is_none_or(|user| self.may_access_repository(user, repository, wanted))
     }
 
     /// Whether a user may do this in a repository of the cluster's registry. Caches of other registries are everybody's.
@@ -47,7 +48,11 @@ impl State {
             Access::Push => Action::Change,
             Access::Delete => Action::Restore,
         };
-        access::may(user, action, &Object::named(self, Kind::Image, &format!("{}/{repository}", settings.host)))
+        access::may(
+            user,
+            action,
+            &Object::named(self, Kind::Image, &format!("{}/{repository}", settings.host)),
+        )
     }
 
     /// The name of the user with this ID, the built-in administrator included.

@@ -109,8 +109,17 @@ impl User {
     #[must_use]
     pub fn new(id: UserId, name: &str, role: UserRole, created_at: Timestamp) -> Self {
         Self {
-            id, name: name.to_owned(), role, services: Vec::new(), allowed: Vec::new(), nodes: Vec::new(), created_at,
-            stacks: None, quota: None, trusts: BTreeSet::new(), person: None,
+            id,
+            name: name.to_owned(),
+            role,
+            services: Vec::new(),
+            allowed: Vec::new(),
+            nodes: Vec::new(),
+            created_at,
+            stacks: None,
+            quota: None,
+            trusts: BTreeSet::new(),
+            person: None,
         }
     }
 
@@ -118,8 +127,8 @@ impl User {
     #[must_use]
     pub fn generation(&self) -> u32 {
         if self.stacks.is_some() || self.quota.is_some() || !self.trusts.is_empty() || self.person.is_some() {
- return generation::TEAMS;
-}
+            return generation::TEAMS;
+        }
         match (self.nodes.is_empty(), self.allowed.is_empty()) {
             (false, _) => 5,
             (true, false) => 4,

@@ -54,7 +54,11 @@ impl State {
         let user = name_of(self, &new.user);
         let is_recent = |old: &&Arc<AuditEntry>| old.user == user && new.at.since(old.at).as_secs() < 60;
         let recent: Vec<_> = self.audit.refusals.iter().filter(is_recent).collect();
-        let is_same = |old: &&Arc<AuditEntry>| old.action == new.action && new.object.starts_with(&old.object) && new.refused.starts_with(&old.refused);
+        let is_same = |old: &&Arc<AuditEntry>| {
+            old.action == new.action
+                && new.object.starts_with(&old.object)
+                && new.refused.starts_with(&old.refused)
+        };
         recent.len() < MAX_REFUSALS_PER_MINUTE && !recent.iter().any(is_same)
     }
 }
@@ -66,7 +70,14 @@ fn name_of(state: &State, user: &str) -> String {
 
 /// Notes what was refused before it was proposed.
 pub(crate) fn refuse(state: &mut State, entry: &AuditEntry) -> Vec<Event> {
-    write(state, name_of(state, &entry.user), &entry.action, entry.object.clone(), entry.refused.clone(), entry.at);
+    write(
+        state,
+        name_of(state, &entry.user),
+        &entry.action,
+        entry.object.clone(),
+        entry.refused.clone(),
+        entry.at,
+    );
     vec![Event::Noted]
 }
 

@@ -9,9 +9,7 @@ fn user(cluster: &mut Cluster, name: &str, services: &[&str]) -> UserId {
     let services = services.iter().map(|one| (*one).to_owned()).collect();
     let role = UserRole::Operator;
     let created_at = cluster.now;
-    cluster.must(&Command::CreateUser {
-user: User { services, ..User::new(id, name, role, created_at) },
-    });
+    cluster.must(&Command::CreateUser { user: User { services, ..User::new(id, name, role, created_at) } });
     id
 }
 

@@ -57,7 +57,8 @@ async fn send(
     let version = state.version();
     let was_leading = context.store.status().leading;
     log.wait_for(|log| log.version() >= version).await.map(drop).map_err(|_| ApiError::ShuttingDown)?;
-    let is_wanted = |state: &State, event: &v1::ClusterEvent| filter.matches(event) && is_visible(state, caller, event);
+    let is_wanted =
+        |state: &State, event: &v1::ClusterEvent| filter.matches(event) && is_visible(state, caller, event);
     let mut after = match request.after {
         Some(after) => after.into(),
         None if request.follow && request.since_ms.is_none() && request.tail.is_none() => {
@@ -96,7 +97,13 @@ fn is_visible(state: &State, caller: &Caller, event: &v1::ClusterEvent) -> bool 
     if caller.may(state, Action::Read, &Object::stack("")) {
         return true;
     }
-    let by_name = || Some(Object::named(state, Kind::parse(&event.r#type).filter(|kind| *kind != Kind::Service)?, &event.name));
+    let by_name = || {
+        Some(Object::named(
+            state,
+            Kind::parse(&event.r#type).filter(|kind| *kind != Kind::Service)?,
+            &event.name,
+        ))
+    };
     let object = event.attributes.get("stack").map(|stack| Object::stack(stack)).or_else(by_name);
     object.is_some_and(|object| caller.may(state, Action::Read, &object))
 }

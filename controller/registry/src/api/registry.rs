@@ -120,7 +120,7 @@ impl ClusterRegistry for Context {
         let session = caller.session().filter(|_| user == caller.id());
         let session_end = session.and_then(|id| Some(state.sign_on().sessions.get(id)?.expires));
         let token = Token {
-session: session.map(str::to_owned),
+            session: session.map(str::to_owned),
             user,
             repositories: asked
                 .repositories
@@ -128,7 +128,11 @@ session: session.map(str::to_owned),
                 .map(|scope| namespace(scope, &state.registry().settings.host).to_owned())
                 .collect(),
             access: convert::registry_access(asked.access()),
-            expires: (asked.expires_at_ms != 0).then_some(Timestamp(asked.expires_at_ms)).into_iter().chain(session_end).min(),
+            expires: (asked.expires_at_ms != 0)
+                .then_some(Timestamp(asked.expires_at_ms))
+                .into_iter()
+                .chain(session_end)
+                .min(),
             name: asked.name,
         };
         let secret = new_token_secret(&self.ca)?;

@@ -114,7 +114,8 @@ async fn update(
         };
         if request.value.is_some() {
             access::check_file(&state, caller, file)?;
- reach::check(&context.volumes, &state, caller, access::services_with(&state, file).collect()).await?;
+            reach::check(&context.volumes, &state, caller, access::services_with(&state, file).collect())
+                .await?;
         }
         let value = request.value.as_ref().filter(is_new);
         let number = file.newest() + 1;
@@ -168,4 +169,3 @@ fn get(context: &Context, request: &v1::GetFileRequest) -> Result<v1::GetFileRes
     };
     Ok(v1::GetFileResponse { file: Some(convert::file(&state, file)), value })
 }
-

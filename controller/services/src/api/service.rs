@@ -5,8 +5,8 @@ use controller_api::{access, convert, find, redact};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
-use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
 use controller_core::access::{Action, Object};
+use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
 use controller_registry::resolve::{self, Lookup};
 use controller_routes::check;
 use controller_volumes::api::{data, reach};
@@ -74,7 +74,7 @@ pub async fn update(
     };
     let asked = resolve::Asked { service: id, wanted: &mut spec, before: Some(&before), auth, lookup };
     let (source, mut warnings) = resolve::source(&context.registry, asked).await?;
-access::check_image(&state, caller, &spec, source.digest.is_some())?;
+    access::check_image(&state, caller, &spec, source.digest.is_some())?;
     warnings.extend(port_warning(&state, &spec));
     warnings.extend(ignored);
     // Scaling replaces no task.
@@ -162,7 +162,13 @@ pub fn list(context: &Context, caller: &Caller) -> v1::ListServicesResponse {
 }
 
 /// As [`access::check_spec`], and asks the nodes what the service's volumes really are.
-pub(super) async fn authorize(context: &Context, state: &State, caller: &Caller, spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), ApiError> {
+pub(super) async fn authorize(
+    context: &Context,
+    state: &State,
+    caller: &Caller,
+    spec: &ServiceSpec,
+    before: Option<&ServiceSpec>,
+) -> Result<(), ApiError> {
     access::check_spec(state, caller, spec, before)?;
     if before.is_some_and(|before| access::runs_the_same(before, spec)) {
         return Ok(());

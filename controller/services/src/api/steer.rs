@@ -8,8 +8,8 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
 use controller_consensus::store::ProposeError;
-use controller_core::forecast::{Forecast, Move, forecast};
 use controller_core::access::{Action, Object};
+use controller_core::forecast::{Forecast, Move, forecast};
 use controller_core::{Availability, Command, ServiceId, State, TaskId, explain, schedule};
 use proto::v1::plan_service_request::Change;
 use proto::v1::steer_server::Steer;
@@ -26,7 +26,7 @@ impl Steer for Context {
     ) -> Reply<v1::ListRevisionsResponse> {
         let state = self.store.state();
         let service = find::service(&state, &request.get_ref().service)?;
-let mut revisions = convert::revisions(service);
+        let mut revisions = convert::revisions(service);
         if !Caller::of(request.extensions())?.may(&state, Action::ReadEnv, &Object::service(&service.spec)) {
             revisions.iter_mut().for_each(redact::revision);
         }
@@ -45,8 +45,8 @@ let mut revisions = convert::revisions(service);
         let mut warnings = Vec::new();
         let mut with_its_data = None;
         if request.restore_at_version != 0 {
-if let Some(previous) = &service.previous_spec {
-super::service::authorize(self, &state, &caller, &previous.spec, None).await?;
+            if let Some(previous) = &service.previous_spec {
+                super::service::authorize(self, &state, &caller, &previous.spec, None).await?;
                 controller_registry::trust::admit_rollback(
                     &self.registry,
                     &previous.spec,
@@ -275,7 +275,9 @@ async fn planned(
         Some(Change::Update(mut update)) => {
             let service = find::service(state, &update.service)?;
             let wanted = update.spec.as_mut().and_then(|spec| spec.container.as_mut());
-            if let Some(wanted) = wanted.filter(|_| !caller.may(state, Action::ReadEnv, &Object::service(&service.spec))) {
+            if let Some(wanted) =
+                wanted.filter(|_| !caller.may(state, Action::ReadEnv, &Object::service(&service.spec)))
+            {
                 redact::planned(wanted, &service.spec.container);
             }
             let id = service.id;

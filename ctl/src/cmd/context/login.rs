@@ -50,7 +50,8 @@ pub struct Args {
 }
 
 fn hash(text: &str) -> Result<[u8; 32], String> {
-    hex::FromHex::from_hex(text.trim().trim_start_matches("sha256:").replace(':', "")).map_err(|_| "expected 64 hexadecimal digits".to_owned())
+    hex::FromHex::from_hex(text.trim().trim_start_matches("sha256:").replace(':', ""))
+        .map_err(|_| "expected 64 hexadecimal digits".to_owned())
 }
 
 /// The host of an address, and the address with a port.
@@ -64,30 +65,46 @@ fn split(address: &str) -> (&str, String) {
 /// The directory that a login has made for a context.
 fn login_directory<'a>(context: &'a Context, store: &Path) -> Option<&'a Path> {
     let directory = context.key.parent()?.parent()?;
-    let is_ours = directory.parent()? == store && directory.file_name()?.to_str()?.starts_with(DIRECTORY_PREFIX);
+    let is_ours =
+        directory.parent()? == store && directory.file_name()?.to_str()?.starts_with(DIRECTORY_PREFIX);
     is_ours.then_some(directory)
 }
 
 pub(super) async fn log_in(config: &Config, in_use: &str, args: Args) -> Result<(), CommandError> {
-    let name = args.name.as_deref().or(args.controllers.first().map(|address| split(address).0)).unwrap_or(in_use);
+    let name =
+        args.name.as_deref().or(args.controllers.first().map(|address| split(address).0)).unwrap_or(in_use);
     let target = match args.controllers.is_empty() {
-        true if in_use.is_empty() => return Err(cmd::usage("the first login needs a controller's address and --root")),
+        true if in_use.is_empty() => {
+            return Err(cmd::usage("the first login needs a controller's address and --root"));
+        }
         true => config.select(Some(if config.contexts.contains_key(name) { name } else { in_use }))?.clone(),
-        false => Context { controllers: args.controllers.iter().map(|address| split(address).1).collect(), ..Context::default() },
+        false => Context {
+            controllers: args.controllers.iter().map(|address| split(address).1).collect(),
+            ..Context::default()
+        },
     };
     let store = super::store()?;
-    let store = std::fs::create_dir_all(&store).and_then(|()| store.canonicalize()).map_err(|error| CommandError::file(&store, &error))?;
+    let store = std::fs::create_dir_all(&store)
+        .and_then(|()| store.canonicalize())
+        .map_err(|error| CommandError::file(&store, &error))?;
     if config.contexts.get(name).is_some_and(|old| login_directory(old, &store).is_none()) {
-        return Err(CommandError::new(Kind::Conflict, format!("context {name} has credentials that a login would replace")).hint("give the login a context of its own:  --name NAME"));
+        return Err(CommandError::new(
+            Kind::Conflict,
+            format!("context {name} has credentials that a login would replace"),
+        )
+        .hint("give the login a context of its own:  --name NAME"));
     }
-    let directory = platform::private_temporary(&store, DIRECTORY_PREFIX).map_err(|error| CommandError::file(&store, &error))?;
+    let directory = platform::private_temporary(&store, DIRECTORY_PREFIX)
+        .map_err(|error| CommandError::file(&store, &error))?;
     let files = directory.path().join("bundle");
     let bundle = Bundle::new(&files)?;
 
     let mut client = SignOnClient::new(connect::anonymous(&target, args.root).await?);
     let id_token = if args.issuer.is_none() { job::token(&mut client).await? } else { None };
     let proof = match id_token {
-        Some(id_token) => v1::LogInRequest { id_token, user: args.user.unwrap_or_default(), ..Default::default() },
+        Some(id_token) => {
+            v1::LogInRequest { id_token, user: args.user.unwrap_or_default(), ..Default::default() }
+        }
         None => browser::authenticate(&mut client, args.issuer.unwrap_or_default(), args.port).await?,
     };
     // The connection may not have lasted while the person typed.
@@ -131,10 +148,17 @@ async fn store_registry_token(session: v1::LogInResponse) {
     if session.registry_token.is_empty() {
         return;
     }
-    let auth = v1::RegistryAuth { registry: session.registry, username: session.user, password: session.registry_token, ..Default::default() };
+    let auth = v1::RegistryAuth {
+        registry: session.registry,
+        username: session.user,
+        password: session.registry_token,
+        ..Default::default()
+    };
     match async { DockerConfig::load()?.store(&auth).await }.await {
         Ok(_) => output::note(&format!("also logged in to the registry {}", auth.registry)),
-        Err(error) => output::warnings(&[format!("you are not logged in to the registry {}: {error}", auth.registry)]),
+        Err(error) => {
+            output::warnings(&[format!("you are not logged in to the registry {}: {error}", auth.registry)]);
+        }
     }
 }
 

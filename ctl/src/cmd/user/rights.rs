@@ -94,14 +94,27 @@ pub enum Change {
 }
 
 pub(super) async fn change(client: &mut UsersClient, change: Change) -> Result<(), CommandError> {
-    let (Change::Role { name, .. } | Change::Stacks { name, .. } | Change::Allow { name, .. } | Change::Quota { name, .. } | Change::Trust { name, .. } | Change::DockerSocket { name, .. }) = &change;
+    let (Change::Role { name, .. }
+    | Change::Stacks { name, .. }
+    | Change::Allow { name, .. }
+    | Change::Quota { name, .. }
+    | Change::Trust { name, .. }
+    | Change::DockerSocket { name, .. }) = &change;
     let before = super::find(client, name).await?;
     let mut wanted = before.clone();
     edit(&mut wanted, change)?;
     if before.tenancy.is_none() && wanted.tenancy != Some(Tenancy::default()) {
-        return Err(CommandError::new(Kind::Environment, "the controllers are too old for stacks, quotas and single sign-on").hint("upgrade them first"));
+        return Err(CommandError::new(
+            Kind::Environment,
+            "the controllers are too old for stacks, quotas and single sign-on",
+        )
+        .hint("upgrade them first"));
     }
-    let request = UpdateUserRequest { user: Some(wanted.clone()), expected: Some(before.clone()), ..UpdateUserRequest::default() };
+    let request = UpdateUserRequest {
+        user: Some(wanted.clone()),
+        expected: Some(before.clone()),
+        ..UpdateUserRequest::default()
+    };
     let response = client.update_user(request).await?.into_inner();
     output::note(&format!("before: {}", rights(&before)));
     output::note(&format!("after:  {}", rights(response.user.as_ref().unwrap_or(&wanted))));
@@ -112,7 +125,10 @@ pub(super) async fn change(client: &mut UsersClient, change: Change) -> Result<(
 }
 
 fn edit(user: &mut User, change: Change) -> Result<(), CommandError> {
-    let lacks = |what: &str| CommandError::new(Kind::NotFound, format!("user {} has no {what}", user.name)).hint("see what it has:  ctl user ls");
+    let lacks = |what: &str| {
+        CommandError::new(Kind::NotFound, format!("user {} has no {what}", user.name))
+            .hint("see what it has:  ctl user ls")
+    };
     let tenancy = user.tenancy.get_or_insert_default();
     match change {
         Change::Role { services, whole_cluster, role, .. } => {
@@ -162,10 +178,15 @@ fn edit(user: &mut User, change: Change) -> Result<(), CommandError> {
 }
 
 /// A stack without a role of its own follows the user's, which is also the highest in any stack.
-pub(super) fn add_stacks(tenancy: &mut Tenancy, user_role: &str, stacks: &[String]) -> Result<(), CommandError> {
+pub(super) fn add_stacks(
+    tenancy: &mut Tenancy,
+    user_role: &str,
+    stacks: &[String],
+) -> Result<(), CommandError> {
     for stack in stacks {
         if user_role == "viewer" && stack.ends_with("=operator") {
-            return Err(usage(format!("{stack} is more than the user's role, viewer")).hint("write the read-only stacks as STACK=viewer, and give the user the role operator"));
+            return Err(usage(format!("{stack} is more than the user's role, viewer"))
+                .hint("write the read-only stacks as STACK=viewer, and give the user the role operator"));
         }
         let (name, role) = stack.split_once('=').unwrap_or((stack, "operator"));
         tenancy.stacks.insert(name.to_owned(), role.to_owned());
@@ -177,9 +198,11 @@ pub(super) fn add_stacks(tenancy: &mut Tenancy, user_role: &str, stacks: &[Strin
 fn trusted_claims(issuer: String, claims: &[String]) -> Result<TrustedClaims, CommandError> {
     let mut trusted = TrustedClaims { issuer, ..TrustedClaims::default() };
     for claim in claims {
-        let (name, value) = claim.split_once('=').ok_or_else(|| usage(format!("expected CLAIM=VALUE, not {claim:?}")))?;
+        let (name, value) =
+            claim.split_once('=').ok_or_else(|| usage(format!("expected CLAIM=VALUE, not {claim:?}")))?;
         if trusted.claims.insert(name.to_owned(), value.to_owned()).is_some() {
-            return Err(usage(format!("the claim {name} is given twice")).hint("to accept either value, run the command once for each"));
+            return Err(usage(format!("the claim {name} is given twice"))
+                .hint("to accept either value, run the command once for each"));
         }
     }
     Ok(trusted)

@@ -19,7 +19,10 @@ const TICKET_PREFIX: &str = "__Host-roadstead-ticket=";
 /// provider's redirect.
 fn ticket_cookie(ticket: &str) -> AppendHeaders<[(HeaderName, String); 1]> {
     let seconds = if ticket.is_empty() { 0 } else { 600 };
-    AppendHeaders([(header::SET_COOKIE, format!("{TICKET_PREFIX}{ticket}; Path=/; HttpOnly; Secure; SameSite=Lax; Max-Age={seconds}"))])
+    AppendHeaders([(
+        header::SET_COOKIE,
+        format!("{TICKET_PREFIX}{ticket}; Path=/; HttpOnly; Secure; SameSite=Lax; Max-Age={seconds}"),
+    )])
 }
 
 pub(super) async fn begin(State(app): State<Arc<App>>, Path(issuer): Path<String>) -> Response {
@@ -31,9 +34,14 @@ pub(super) async fn begin(State(app): State<Arc<App>>, Path(issuer): Path<String
 }
 
 /// Ends on the login page, whose script goes on: a further redirect would be followed without the session's cookie.
-pub(super) async fn finish(State(app): State<Arc<App>>, RawQuery(query): RawQuery, headers: HeaderMap) -> Response {
+pub(super) async fn finish(
+    State(app): State<Arc<App>>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Response {
     let ticket = cookie(&headers, TICKET_PREFIX).unwrap_or_default().to_owned();
-    let request = v1::LogInRequest { ticket, redirect_query: query.unwrap_or_default(), ..Default::default() };
+    let request =
+        v1::LogInRequest { ticket, redirect_query: query.unwrap_or_default(), ..Default::default() };
     match app.sessions.finish_sign_on(request).await {
         Ok(session) => (app.set_cookie(&session), ticket_cookie(""), app.login_page("")).into_response(),
         Err(status) => (StatusCode::UNAUTHORIZED, app.login_page(&ui::reason(&status))).into_response(),

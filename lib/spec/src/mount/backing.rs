@@ -1,7 +1,23 @@
 //! What the options of a volume of the driver `local` mount. `option` looks one up by its name.
 
 /// They ignore the device that a volume names, and show the host's own state, or any of its folders.
-const KERNEL_FILE_SYSTEMS: [&str; 15] = ["binfmt_misc", "bpf", "cgroup", "cgroup2", "configfs", "cpuset", "debugfs", "devtmpfs", "efivarfs", "mqueue", "overlay", "proc", "securityfs", "sysfs", "tracefs"];
+const KERNEL_FILE_SYSTEMS: [&str; 15] = [
+    "binfmt_misc",
+    "bpf",
+    "cgroup",
+    "cgroup2",
+    "configfs",
+    "cpuset",
+    "debugfs",
+    "devtmpfs",
+    "efivarfs",
+    "mqueue",
+    "overlay",
+    "proc",
+    "securityfs",
+    "sysfs",
+    "tracefs",
+];
 
 /// A folder, a device or a share; `/` if it can be any part of the host.
 pub fn source<'a>(option: impl Fn(&str) -> Option<&'a String>) -> &'a str {

@@ -92,7 +92,7 @@ pub(super) const STEPS: &[Step] = &[
             "user create team --role operator --stack team --out team",
             "context create team --bundle team",
             "--context team stack rm --volumes --now --force STACK",
-            "--context team volume restore --yes VOLUME",
+            "--context team volume restore VOLUME",
             "--context team volume rm --now --node NODE VOLUME",
             "--context team volume purge --all",
             "--context team service run STACK_db rm -r /data",

@@ -57,10 +57,16 @@ impl Query {
             query.find_stack(state)?;
         }
         query.sees_env = match query.request.stack.as_str() {
-            "" => caller.may(state, Action::ReadEnv, &Object::named(state, Kind::Service, &query.request.service)),
+            "" => caller.may(
+                state,
+                Action::ReadEnv,
+                &Object::named(state, Kind::Service, &query.request.service),
+            ),
             stack => {
                 caller.may(state, Action::ReadEnv, &Object::stack(stack))
-                    || state.services_of_stack(stack).any(|service| caller.may(state, Action::ReadEnv, &Object::service(&service.spec)))
+                    || state
+                        .services_of_stack(stack)
+                        .any(|service| caller.may(state, Action::ReadEnv, &Object::service(&service.spec)))
             }
         };
         query.request.follow = query.not_found.is_none() && query.goes_on(state);

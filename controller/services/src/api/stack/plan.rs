@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use controller_api::error::ApiError;
 use controller_api::access;
+use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::suggest;
@@ -308,7 +308,9 @@ fn admit(state: &State, caller: &Caller, name: &str, is_removal: bool) -> Result
     rights::check_stack(state, caller, name)?;
     let busy = state.stack(name).filter(|stack| stack.rollout.is_some() && !is_removal);
     match busy.and_then(|stack| stack.revisions.last()) {
-        Some(last) => Err(ApiError::from(Refusal::StackBusy { stack: name.to_owned(), user: last.user.clone() }).into()),
+        Some(last) => {
+            Err(ApiError::from(Refusal::StackBusy { stack: name.to_owned(), user: last.user.clone() }).into())
+        }
         None => Ok(()),
     }
 }

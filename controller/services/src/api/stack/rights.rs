@@ -14,10 +14,16 @@ pub(super) fn check_stack(state: &State, caller: &Caller, name: &str) -> Result<
 }
 
 /// Asks the nodes what the volumes of the services that change really are.
-pub(super) async fn check_volumes(trial: &Trial<'_>, live: &State, wanted: &StackContent) -> Result<(), ApiError> {
+pub(super) async fn check_volumes(
+    trial: &Trial<'_>,
+    live: &State,
+    wanted: &StackContent,
+) -> Result<(), ApiError> {
     let changes = |new: &&StackService| {
         let old = live.service_by_name(&new.spec.name);
-        old.is_none_or(|old| old.template.digest != new.digest || !access::runs_the_same(&old.spec, &new.spec))
+        old.is_none_or(|old| {
+            old.template.digest != new.digest || !access::runs_the_same(&old.spec, &new.spec)
+        })
     };
     let changed = wanted.services.iter().filter(changes).map(|service| &service.spec).collect();
     reach::check(&trial.context.volumes, live, trial.caller, changed).await

@@ -23,8 +23,15 @@ pub(in crate::cmd) fn redirect_url(port: u16) -> String {
     format!("http://127.0.0.1:{port}/callback")
 }
 
-pub(super) async fn authenticate(cluster: &mut SignOnClient, issuer: String, port: u16) -> Result<v1::LogInRequest, CommandError> {
-    let unusable = |error| CommandError::new(Kind::Environment, format!("cannot listen on 127.0.0.1:{port}: {error}")).hint("end the other login, or give a --port that the provider accepts");
+pub(super) async fn authenticate(
+    cluster: &mut SignOnClient,
+    issuer: String,
+    port: u16,
+) -> Result<v1::LogInRequest, CommandError> {
+    let unusable = |error| {
+        CommandError::new(Kind::Environment, format!("cannot listen on 127.0.0.1:{port}: {error}"))
+            .hint("end the other login, or give a --port that the provider accepts")
+    };
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(unusable)?;
     let redirect_url = redirect_url(listener.local_addr().map_err(unusable)?.port());
     let begun = cluster.begin_login(v1::BeginLoginRequest { issuer, redirect_url }).await?.into_inner();
@@ -39,7 +46,10 @@ pub(super) async fn authenticate(cluster: &mut SignOnClient, issuer: String, por
         let _ = sender.send(query.unwrap_or_default()).await;
         "You can close this tab. The terminal says whether you are logged in.\n"
     };
-    tokio::spawn(axum::serve(listener, axum::Router::new().route("/callback", axum::routing::get(callback))).into_future());
+    tokio::spawn(
+        axum::serve(listener, axum::Router::new().route("/callback", axum::routing::get(callback)))
+            .into_future(),
+    );
     let state = url.query().unwrap_or_default().split('&').find(|pair| pair.starts_with("state="));
     let returned = async {
         while let Some(query) = queries.recv().await {

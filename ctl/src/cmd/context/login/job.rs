@@ -14,20 +14,32 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// `None` outside of CI.
 pub(super) async fn token(cluster: &mut SignOnClient) -> Result<Option<String>, CommandError> {
-    let variable = |name| std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
+    let variable = |name| {
+        std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+    };
     if let Some(token) = variable("ROADSTEAD_ID_TOKEN") {
         return Ok(Some(token));
     }
     let audience = cluster.get_login_options(GetLoginOptionsRequest {}).await?.into_inner().audience;
-    if let Some((url, bearer)) = variable("ACTIONS_ID_TOKEN_REQUEST_URL").zip(variable("ACTIONS_ID_TOKEN_REQUEST_TOKEN")) {
+    if let Some((url, bearer)) =
+        variable("ACTIONS_ID_TOKEN_REQUEST_URL").zip(variable("ACTIONS_ID_TOKEN_REQUEST_TOKEN"))
+    {
         let token = ask_github(&url, &bearer, &audience).await;
-        return token.map(Some).map_err(|error| CommandError::new(Kind::Unavailable, format!("cannot get this job's ID token from GitHub: {error}")));
+        return token.map(Some).map_err(|error| {
+            CommandError::new(
+                Kind::Unavailable,
+                format!("cannot get this job's ID token from GitHub: {error}"),
+            )
+        });
     }
     // Nobody would open the browser.
     let missing = CommandError::new(Kind::Environment, "this job has no ID token");
     match (variable("GITHUB_ACTIONS"), variable("GITLAB_CI")) {
         (Some(_), _) => Err(missing.hint("add to the job:  permissions: {id-token: write, contents: read}")),
-        (_, Some(_)) => Err(missing.hint(format!("add to the job:  id_tokens: {{ROADSTEAD_ID_TOKEN: {{aud: {audience}}}}}"))),
+        (_, Some(_)) => {
+            Err(missing
+                .hint(format!("add to the job:  id_tokens: {{ROADSTEAD_ID_TOKEN: {{aud: {audience}}}}}")))
+        }
         _ => Ok(None),
     }
 }
