@@ -19,6 +19,8 @@ const tabs = [];
 const complaints = [];
 /** Checking accessibility takes seconds for each page, so only `make stress` does it for all. */
 let accessibilityChecks = process.env.ROADSTEAD_STRESS === "1" ? Infinity : 1;
+/** A folder that gets pictures of each page whose accessibility is checked. */
+const SCREENSHOTS = process.env.ROADSTEAD_SCREENSHOTS;
 
 /** Runs ctl with the words of a line, and further arguments as they are. */
 export const ctl = (line, ...rest) =>
@@ -116,6 +118,14 @@ class Tab {
     for (const colorScheme of ["dark", "light"]) {
       await page.setViewportSize(colorScheme === "dark" ? { width: 390, height: 800 } : wide);
       await page.emulateMedia({ colorScheme });
+      if (SCREENSHOTS) {
+        const words = [
+          new URL(page.url()).pathname,
+          ...(await page.locator("dialog[open] h2, pre.file").allInnerTexts()),
+        ];
+        const name = words.join(" ").replace(/\W+/g, "-").slice(1, 50);
+        await page.screenshot({ path: `${SCREENSHOTS}/${colorScheme}-${name}.png`, fullPage: true });
+      }
       const found = await page.evaluate(async () => {
         const { violations } = await window.axe.run({ resultTypes: ["violations"], preload: false });
         const found = violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`);

@@ -29,15 +29,18 @@ async function showPlan() {
   dialog.querySelector("input")?.select();
 }
 
-on("click", "[data-plan]", (button) => {
+on("click", "[data-plan]", async (button) => {
   url = new URL(button.dataset.plan ?? "", location.href);
   invalidate();
   dialog.replaceChildren();
-  showPlan();
+  button.ariaBusy = "true";
+  await showPlan();
+  button.ariaBusy = null;
 });
 
-on("input", "#action [name=value]", (field) => {
-  url.searchParams.set("value", /** @type {HTMLInputElement} */ (field).value);
+on("input", "#action [name]", (field) => {
+  const { name, value } = /** @type {HTMLInputElement} */ (field);
+  url.searchParams.set(name, value);
   invalidate();
   timer = setTimeout(showPlan, 150);
 });
@@ -52,7 +55,8 @@ on("submit", "#action form", async (form, event) => {
   invalidate();
   byId("confirm").textContent = "Applying…";
   byId("cancel").textContent = "Close";
-  const response = await fetch(apply, { method: "POST" }).catch(() => undefined);
+  const body = /** @type {HTMLTextAreaElement | null} */ (form.querySelector("#secret"))?.value;
+  const response = await fetch(apply, { method: "POST", body }).catch(() => undefined);
   if (response?.status === 401) return location.reload();
   const text = (await response?.text()) ?? "The connection was lost. Check whether the change was made.";
   // The user may have gone on to another action.
@@ -68,4 +72,7 @@ on("submit", "#action form", async (form, event) => {
 
 on("click", "#cancel", () => dialog.close());
 on("click", "[aria-disabled]", (button) => toast(button.title));
-dialog.addEventListener("close", invalidate);
+dialog.addEventListener("close", () => {
+  invalidate();
+  dialog.querySelector("#secret")?.remove();
+});

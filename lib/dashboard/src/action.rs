@@ -1,67 +1,96 @@
 //! Actions: who may take them, the dialog with their plan, and applying exactly the plan that was shown.
 //!
-//! An action's address is `/plan/ACTION?name=OBJECT[&node=NODE][&value=INPUT]`.
+//! An action's address is `/plan/ACTION?name=OBJECT[&node=NODE][&value=INPUT]`. A secret's value is never part of it: that is
+//! the body of the request that applies the plan.
 
+mod alert;
+mod backup;
 mod cluster;
 mod host;
+mod secret;
 mod service;
+mod volume;
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use maud::{Markup, html};
-use proto::v1::User;
 use tonic::{Code, Status};
 
+use crate::access::{self, Role};
 use crate::url::Url;
-use crate::view::{View, has_service};
+use crate::view::View;
 use crate::{Result, ui};
 
 /// A change may wait for a registry, or for a container to stop.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(600);
+/// What the controllers take.
+pub(crate) const MAX_SECRET_BYTES: usize = 500 << 10;
 const MAX_ATTEMPTS: usize = 5;
 
-/// What an action changes, which decides who may take it.
+/// What an action changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     Service,
     Cluster,
-    /// The inside of a container.
-    Exec,
     Host,
 }
 
 pub(crate) struct Action {
-    id: &'static str,
+    pub(crate) id: &'static str,
     label: &'static str,
     scope: Scope,
+    role: Role,
     /// It fills in the dialog as far as it gets, so that a refused input can be corrected.
     plan: for<'a> fn(&'a View, &'a mut Plan) -> BoxFuture<'a, Result<Step>>,
 }
 
 macro_rules! actions {
-    ($($name:ident: $id:literal, $label:literal, $scope:ident, $plan:path;)*) => {
-        $(pub(crate) const $name: Action =
-            Action { id: $id, label: $label, scope: Scope::$scope, plan: |view, plan| Box::pin($plan(view, plan)) };)*
+    ($($name:ident: $id:literal, $label:literal, $scope:ident, $role:ident, $plan:path;)*) => {
+        $(pub(crate) const $name: Action = Action {
+            id: $id,
+            label: $label,
+            scope: Scope::$scope,
+            role: Role::$role,
+            plan: |view, plan| Box::pin($plan(view, plan)),
+        };)*
         const ALL: &[Action] = &[$($name),*];
     };
 }
 
 actions! {
-    SCALE: "scale", "Scale", Service, service::scale;
-    RESTART: "restart", "Restart", Service, service::restart;
-    SET_IMAGE: "image", "Update image", Service, service::set_image;
-    ROLL_BACK: "rollback", "Roll back", Service, service::roll_back;
-    ROLL_BACK_STACK: "rollback-stack", "Roll back", Cluster, cluster::roll_back_stack;
-    DRAIN: "drain", "Drain", Cluster, cluster::drain;
-    ACTIVATE: "activate", "Activate", Cluster, cluster::activate;
-    TERMINAL: "terminal", "Terminal", Exec, host::open_terminal;
-    START_CONTAINER: "start-container", "Start", Host, host::start;
-    STOP_CONTAINER: "stop-container", "Stop", Host, host::stop;
-    RESTART_CONTAINER: "restart-container", "Restart", Host, host::restart;
-    REMOVE_CONTAINER: "remove-container", "Remove", Host, host::remove;
-    REMOVE_IMAGE: "remove-image", "Remove", Host, host::remove_image;
-    REMOVE_VOLUME: "remove-volume", "Remove", Host, host::remove_volume;
+    SCALE: "scale", "Scale", Service, Operator, service::scale;
+    RESTART: "restart", "Restart", Service, Operator, service::restart;
+    SET_IMAGE: "image", "Update image", Service, Operator, service::set_image;
+    ROLL_BACK: "rollback", "Roll back", Service, Operator, service::roll_back;
+    PROMOTE: "promote", "Promote", Service, Operator, service::promote;
+    ABORT: "abort", "Abort", Service, Operator, service::abort;
+    ROLL_BACK_STACK: "rollback-stack", "Roll back", Cluster, Operator, cluster::roll_back_stack;
+    DRAIN: "drain", "Drain", Cluster, Operator, cluster::drain;
+    ACTIVATE: "activate", "Activate", Cluster, Operator, cluster::activate;
+    SILENCE: "silence", "Silence", Cluster, Operator, alert::silence;
+    UNSILENCE: "unsilence", "End silence", Cluster, Operator, alert::unsilence;
+    TEST_RECEIVER: "test-receiver", "Test", Cluster, Operator, alert::test_receiver;
+    SET_SECRET: "secret", "Set value", Cluster, Operator, secret::set;
+    BACK_UP: "backup", "Back up", Cluster, Operator, backup::of_volume;
+    BACK_UP_STACK: "backup-stack", "Back up stack", Cluster, Operator, backup::of_stack;
+    BACK_UP_CLUSTER: "backup-cluster", "Back up cluster", Cluster, Operator, backup::of_cluster;
+    RESTORE: "restore", "Restore", Cluster, Admin, backup::restore_volume;
+    RESTORE_STACK: "restore-stack", "Restore stack", Cluster, Admin, backup::restore_stack;
+    UNDELETE: "undelete", "Bring back", Cluster, Admin, volume::undelete;
+    PURGE: "purge", "Delete", Cluster, Admin, volume::purge;
+    EMPTY_TRASH: "empty-trash", "Empty trash", Cluster, Admin, volume::empty_trash;
+    RESIZE: "resize", "Resize", Cluster, Admin, volume::resize;
+    FAIL_OVER: "failover", "Fail over", Cluster, Admin, volume::fail_over;
+    TERMINAL: "terminal", "Terminal", Host, Operator, host::open_terminal;
+    START_CONTAINER: "start-container", "Start", Host, Admin, host::start;
+    STOP_CONTAINER: "stop-container", "Stop", Host, Admin, host::stop;
+    RESTART_CONTAINER: "restart-container", "Restart", Host, Admin, host::restart;
+    REMOVE_CONTAINER: "remove-container", "Remove", Host, Admin, host::remove;
+    REMOVE_IMAGE: "remove-image", "Remove", Host, Admin, host::remove_image;
+    REMOVE_VOLUME: "remove-volume", "Remove", Host, Admin, host::remove_volume;
 }
 
 /// What the dialog shows.
@@ -69,7 +98,7 @@ actions! {
 struct Plan {
     /// The name of the object, if the address has only its ID.
     subject: Option<String>,
-    /// A field with the name `value`.
+    /// Fields, each of which sets the parameter of its name.
     input: Markup,
     summary: String,
     details: Markup,
@@ -77,6 +106,8 @@ struct Plan {
     is_destructive: bool,
     /// What the plan assumes about the object. If that differs when it is applied, it is refused.
     basis: String,
+    /// What was entered in the field `#secret`. It is empty until the plan is applied.
+    secret: Bytes,
 }
 
 /// What confirming does.
@@ -93,46 +124,35 @@ impl Step {
     }
 }
 
-impl Scope {
-    /// Only for the user's information: the controllers check each call themselves.
-    fn refusal(self, user: &User, name: &str) -> Option<String> {
-        let needed = if self == Self::Host { "admin" } else { "operator" };
-        if user.role != "admin" && user.role != needed {
-            return Some(format!(
-                "This needs the role {needed}, and {} has the role {}.",
-                user.name, user.role
-            ));
-        }
-        let is_allowed = user.services.is_empty() || self == Self::Service && has_service(user, name);
-        (!is_allowed)
-            .then(|| format!("User {} may only change the services {}.", user.name, user.services.join(", ")))
-    }
+/// A basis that fits into an address, however many objects a plan is about.
+fn digest(objects: impl Hash) -> String {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(objects).to_string()
 }
 
 impl Action {
-    fn refusal(&self, view: &View, url: &Url) -> Option<String> {
-        if matches!(self.scope, Scope::Exec | Scope::Host) && url.get("node").is_empty() {
+    fn refusal(&self, view: &View, url: &Url, stack: &str) -> Option<String> {
+        if self.scope == Scope::Host && url.get("node").is_empty() {
             // Whoever can open an agent's socket may do everything there.
             return None;
         }
         if view.is_stale() {
             return Some("Nothing can be changed while the cluster has no leader.".to_owned());
         }
-        self.scope.refusal(view.user.as_ref()?, url.get("name"))
+        let service = (self.scope == Scope::Service).then(|| url.get("name"));
+        access::refusal(view.user.as_ref()?, self.role, (!stack.is_empty()).then_some(stack), service)
     }
 
-    pub(crate) fn button(&self, view: &View, name: &str) -> Markup {
-        self.button_with(view, name, "value", "")
+    /// A button that opens the plan. `stack` is the object's, or empty.
+    pub(crate) fn button(&self, view: &View, name: &str, stack: &str) -> Markup {
+        self.button_with(view, name, stack, "value", "")
     }
 
-    /// A button that opens the plan with one more parameter. A disabled one can be focused, so that its reason can be read.
-    pub(crate) fn button_with(&self, view: &View, name: &str, key: &str, value: &str) -> Markup {
+    /// The same with one more parameter.
+    pub(crate) fn button_with(&self, view: &View, name: &str, stack: &str, key: &str, value: &str) -> Markup {
         let url = Url::object("plan", self.id).with("name", name).with(key, value);
-        html! {
-            @match self.refusal(view, &url) {
-                Some(reason) => button aria-disabled="true" title=(reason) { (self.label) },
-                None => button data-plan=(url) { (self.label) },
-            }
+        match self.refusal(view, &url, stack) {
+            Some(reason) => ui::disabled(self.label, &reason),
+            None => html! { button data-plan=(url) { (self.label) } },
         }
     }
 }
@@ -182,10 +202,10 @@ pub(crate) async fn dialog(view: &View) -> Markup {
 }
 
 /// Returns what to tell the user.
-pub(crate) async fn apply(view: &View) -> Result<String> {
+pub(crate) async fn apply(view: &View, secret: Bytes) -> Result<String> {
     let action = find(view)?;
     apply_if_unchanged(view.url.get("basis"), || async {
-        let mut plan = Plan::default();
+        let mut plan = Plan { secret: secret.clone(), ..Plan::default() };
         let step = (action.plan)(view, &mut plan).await?;
         Ok((plan, step))
     })
@@ -235,23 +255,5 @@ mod tests {
         assert!(outcome(&[conflict(), ("changed", Ok(()))]).await.contains("nothing was done"));
         assert_eq!(outcome(&vec![conflict(); MAX_ATTEMPTS]).await, "stale");
         assert_eq!(outcome(&[("shown", Err(Status::unavailable("no leader")))]).await, "no leader");
-    }
-
-    #[test]
-    fn role_and_services_decide_what_is_offered() {
-        let offered = |role: &str, services: Option<&str>| {
-            let user = User {
-                role: role.into(),
-                services: Vec::from_iter(services.map(Into::into)),
-                ..User::default()
-            };
-            [Scope::Service, Scope::Cluster, Scope::Exec, Scope::Host]
-                .map(|it| it.refusal(&user, "shop_web").is_none())
-        };
-        assert_eq!(offered("admin", None), [true; 4]);
-        assert_eq!(offered("viewer", None), [false; 4]);
-        assert_eq!(offered("operator", None), [true, true, true, false]);
-        assert_eq!(offered("operator", Some("shop_*")), [true, false, false, false]);
-        assert_eq!(offered("operator", Some("shop")), [false; 4]);
     }
 }

@@ -2,6 +2,7 @@
 
 use maud::{DOCTYPE, Markup, html};
 
+use crate::access::{self, Role};
 use crate::page::Page;
 use crate::url::Url;
 use crate::view::View;
@@ -28,9 +29,16 @@ const CLUSTER: &[Section] = &[
     section("nodes", "Nodes", 'n', "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.8h.5M4.5 11.2h.5"),
     section("routes", "Routes", 'r', "M2 8h3l3-4h6M5 8l3 4h6M12 2l2 2-2 2M12 10l2 2-2 2"),
     section("volumes", "Volumes", 'v', DISK),
+    section("backups", "Backups", 'p', "M2 3h12v3H2zM3 6v7.5h10V6M6.5 8.5h3"),
+    section("secrets", "Secrets", 'x', "M3.5 7h9v6.5h-9zM5.5 7V5a2.5 2.5 0 015 0v2M8 9.5V11"),
+    section("registry", "Registry", 'y', "M2 2h5.5L14 8.5 8.5 14 2 7.5zM5 5h.5"),
     section("logs", "Logs", 'l', "M2.5 3.5h11M2.5 6.5h7M2.5 9.5h11M2.5 12.5h5"),
     section("events", "Events", 'e', "M8 2a6 6 0 100 12A6 6 0 008 2M8 5v3l2 1.5"),
     section("alerts", "Alerts", 'a', "M2.5 11.5h11L12 9V6a4 4 0 00-8 0v3zM7 14h2"),
+];
+const ADMIN: &[Section] = &[
+    section("users", "Users", 'u', "M8 2a2.7 2.7 0 100 5.4A2.7 2.7 0 008 2M2.5 14c0-5.5 11-5.5 11 0"),
+    section("audit", "Audit log", 'w', "M3.5 2h9v12h-9zM6 8l1.5 1.5 2.5-3"),
 ];
 const HOST: &[Section] = &[
     section("containers", "Containers", 'c', "M1.5 4h13v8h-13zM5 6.5v3M8 6.5v3M11 6.5v3"),
@@ -95,7 +103,7 @@ pub(crate) fn document(view: &View, page: Page) -> Markup {
                     dl.keys {
                         dt { kbd { "/" } } dd { "Filter or search" }
                         dt { kbd { "j" } kbd { "k" } } dd { "Next, previous row" }
-                        @for section in sections(view).iter().chain(HOST) {
+                        @for section in sections(view).chain(HOST) {
                             dt { kbd { "g" } kbd { (section.key) } } dd { (section.label) }
                         }
                     }
@@ -106,14 +114,19 @@ pub(crate) fn document(view: &View, page: Page) -> Markup {
     )
 }
 
-fn sections(view: &View) -> &'static [Section] {
-    if view.connection.cluster.is_some() { CLUSTER } else { &[] }
+fn sections(view: &View) -> impl Iterator<Item = &'static Section> {
+    let cluster = if view.connection.cluster.is_some() { CLUSTER } else { &[] };
+    let is_admin =
+        view.user.as_ref().is_some_and(|user| access::refusal(user, Role::Admin, None, None).is_none());
+    cluster.iter().chain(if is_admin { ADMIN } else { &[] })
 }
 
 /// The pieces of a page that are replaced separately; the first is the navigation.
 pub(crate) fn parts(view: &View, page: Page) -> Vec<Markup> {
     let current = match view.url.section.as_str() {
         "tasks" => "services",
+        "files" if view.url.get("node").is_empty() => "local-volumes",
+        "files" | "trash" => "volumes",
         "" if view.connection.cluster.is_none() => "containers",
         other => other,
     };

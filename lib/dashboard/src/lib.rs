@@ -5,8 +5,10 @@
 //! and `log` sends log lines. An `action` is planned and shown before it is applied. The script in `assets/` knows no page.
 #![forbid(unsafe_code)]
 
+mod access;
 mod action;
 mod assets;
+mod files;
 mod format;
 mod host;
 mod layout;
@@ -17,6 +19,7 @@ mod page;
 mod server;
 mod shell;
 mod terminal;
+mod trash;
 mod ui;
 mod url;
 mod view;

@@ -1,5 +1,6 @@
 //! Keeps an open page up to date: renders it again after each change, and sends the parts that differ.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::ws::{Message, WebSocket};
@@ -12,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::log::{self, Update};
 use crate::url::Url;
-use crate::view::{Samples, View, is_outage};
+use crate::view::{Memory, View, is_outage};
 use crate::{Connection, Result, Transport, layout, page, ui};
 
 /// Between two renderings while changes keep coming.
@@ -50,12 +51,12 @@ async fn render(connection: Connection, url: Url, updates: mpsc::Sender<Update>)
     let (notify, mut changes) = watch::channel(());
     // Its tasks end with it.
     let mut followers = JoinSet::new();
-    let samples = Samples::default();
+    let memory = Arc::<Memory>::default();
     let mut shown: Vec<String> = Vec::new();
     let mut follows_log = false;
     let interval = if url.section == "builds" { BUILD_INTERVAL } else { USAGE_INTERVAL };
     loop {
-        let view = View::load(connection.clone(), url.clone(), samples.clone()).await;
+        let view = View::load(connection.clone(), url.clone(), memory.clone()).await;
         let update = match page::render(&view).await {
             Err(status) if is_outage(&status) => Update::Stale { reason: ui::reason(&status) },
             page => {

@@ -21,6 +21,15 @@ pub(crate) fn stack(service: &Service) -> &str {
     spec(service).labels.get(STACK_LABEL).map_or("", String::as_str)
 }
 
+/// The stack that these labels name; empty if none.
+pub(crate) fn stack_in<'a>(labels: impl IntoIterator<Item = (&'a String, &'a String)>) -> &'a str {
+    labels.into_iter().find(|(key, _)| *key == STACK_LABEL).map_or("", |(_, stack)| stack)
+}
+
+pub(crate) fn has_canary(service: &Service) -> bool {
+    service.update_status.as_ref().is_some_and(|update| update.canary_replicas > 0)
+}
+
 pub(crate) fn differences(differences: &[v1::StackDifference]) -> Markup {
     html! {
         ul.differences {

@@ -1,16 +1,23 @@
 //! Which address is which page.
 
 mod alerts;
+mod backups;
 mod engine;
 mod events;
+mod files;
+mod findings;
 mod logs;
 mod nodes;
 mod overview;
+mod registry;
+mod requests;
 mod routes;
+mod secrets;
 mod service;
 pub(crate) mod services;
 pub(crate) mod stacks;
 pub(crate) mod tasks;
+mod users;
 mod volumes;
 
 use std::time::Duration;
@@ -64,6 +71,15 @@ pub(crate) async fn render(view: &View) -> Result<Page> {
         ("routes", name) => routes::show(view, name).boxed(),
         ("volumes", "") => volumes::list(view).boxed(),
         ("volumes", name) => volumes::show(view, name).boxed(),
+        ("files", volume) => files::show(view, volume).boxed(),
+        ("trash", "") => volumes::trash(view).boxed(),
+        ("backups", "") => backups::list(view).boxed(),
+        ("backups", volume) => backups::show(view, volume).boxed(),
+        ("secrets", "") => secrets::list(view).boxed(),
+        ("registry", "") => registry::list(view).boxed(),
+        ("registry", name) => registry::show(view, name).boxed(),
+        ("users", "") => users::list(view).boxed(),
+        ("audit", "") => users::audit(view).boxed(),
         ("logs", "") => logs::show(view).boxed(),
         ("events", "") => events::show(view).boxed(),
         ("alerts", "") => alerts::show(view).boxed(),

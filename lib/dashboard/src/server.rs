@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::extract::rejection::BytesRejection;
 use axum::extract::ws::{CloseFrame, Message, WebSocket};
 use axum::extract::{DefaultBodyLimit, FromRequestParts, Request, State, WebSocketUpgrade};
 use axum::middleware::{self, Next};
@@ -15,10 +16,10 @@ use tokio::sync::Semaphore;
 
 use crate::url::Url;
 use crate::view::View;
-use crate::{Connection, Sessions, Site, action, assets, layout, live, page, terminal, ui};
+use crate::{Connection, Sessions, Site, action, assets, files, layout, live, page, terminal, ui};
 
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
-/// The only body is a login code.
+/// Of any body but a secret's value.
 const MAX_BODY_BYTES: usize = 1024;
 const MAX_URL_BYTES: usize = 8 << 10;
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
@@ -58,7 +59,8 @@ pub fn router(site: Site, sessions: Arc<dyn Sessions>) -> Router {
         .route("/login", get(login_page).post(log_in))
         .route("/session", get(async |_: Visitor| StatusCode::NO_CONTENT).delete(log_out))
         .route("/plan/{action}", get(plan))
-        .route("/apply/{action}", post(apply))
+        .route("/apply/{action}", post(apply).layer(DefaultBodyLimit::max(action::MAX_SECRET_BYTES)))
+        .route("/download/{volume}", get(download))
         .route("/terminal/{container}", get(terminal_page))
         .route("/socket", get(socket))
         .fallback(get(show))
@@ -160,8 +162,18 @@ async fn plan(visitor: Visitor) -> Html<String> {
     Html(action::dialog(&visitor.view().await).await.0)
 }
 
-async fn apply(visitor: Visitor) -> impl IntoResponse {
-    action::apply(&visitor.view().await).await.map_err(|status| (StatusCode::CONFLICT, ui::reason(&status)))
+async fn apply(visitor: Visitor, body: Result<bytes::Bytes, BytesRejection>) -> impl IntoResponse {
+    let secret = body.map_err(|rejection| {
+        let limit = action::MAX_SECRET_BYTES >> 10;
+        (rejection.status(), format!("The value did not arrive whole. It may have at most {limit} KiB."))
+    })?;
+    action::apply(&visitor.view().await, secret)
+        .await
+        .map_err(|status| (StatusCode::CONFLICT, ui::reason(&status)))
+}
+
+async fn download(visitor: Visitor) -> impl IntoResponse {
+    files::download(&visitor.view().await).await.map_err(|status| (StatusCode::CONFLICT, ui::reason(&status)))
 }
 
 async fn terminal_page(visitor: Visitor) -> impl IntoResponse {

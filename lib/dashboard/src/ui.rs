@@ -77,8 +77,25 @@ pub(crate) fn error(status: &Status) -> Markup {
     html! { p.notice.bad { (reason(status)) } }
 }
 
-/// A box with a heading and something beside that. If its content failed, it says why.
+pub(crate) fn warnings(warnings: &[String]) -> Markup {
+    html! { @for warning in warnings { p.notice.warn { (reason(&Status::unknown(warning))) } } }
+}
+
+/// A button that does nothing. It can be focused, so that its reason can be read.
+pub(crate) fn disabled(label: &str, reason: &str) -> Markup {
+    html! { button aria-disabled="true" title=(reason) { (label) } }
+}
+
+fn is_denied<T>(result: &Result<T>) -> bool {
+    result.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied)
+}
+
+/// A box with a heading and something beside that. If its content failed, it says why; if the user may not see
+/// that, it is left out.
 pub(crate) fn panel(title: &str, beside: impl Render, content: Result<Markup>) -> Markup {
+    if is_denied(&content) {
+        return html! {};
+    }
     html! {
         section.panel {
             header { h2 { (title) } (beside) }

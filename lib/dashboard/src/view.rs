@@ -2,10 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::HeaderValue;
+use maud::Markup;
 use parking_lot::Mutex;
 use proto::v1::cluster_status_client::ClusterStatusClient;
+use proto::v1::cluster_volumes_client::ClusterVolumesClient;
 use proto::v1::control_client::ControlClient;
 use proto::v1::node_control_client::NodeControlClient;
 use proto::v1::routes_client::RoutesClient;
@@ -13,6 +16,7 @@ use proto::v1::stacks_client::StacksClient;
 use proto::v1::steer_client::SteerClient;
 use proto::v1::usage_client::UsageClient;
 use proto::v1::{self, UsageKind};
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::url::Url;
@@ -21,8 +25,19 @@ use crate::{Connection, Result, Transport, format};
 /// A list of ten thousand tasks is larger than tonic's 4 MB.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
-/// The last usage of containers by ID, which an open page keeps to compute their CPU from the next one.
-pub(crate) type Samples = Arc<Mutex<HashMap<String, v1::ContainerUsageResponse>>>;
+/// What an open page keeps from one rendering to the next.
+#[derive(Default)]
+pub(crate) struct Memory {
+    /// The last usage of containers by ID, to compute their CPU from the next one.
+    pub(crate) samples: Mutex<HashMap<String, v1::ContainerUsageResponse>>,
+    cached: Mutex<Option<Cached>>,
+}
+
+struct Cached {
+    version: u64,
+    at: Instant,
+    content: Result<Markup>,
+}
 
 pub(crate) struct View {
     pub(crate) connection: Connection,
@@ -33,7 +48,7 @@ pub(crate) struct View {
     /// `None` without a cluster, and with a controller too old to say.
     pub(crate) user: Option<v1::User>,
     pub(crate) now_ms: u64,
-    pub(crate) samples: Samples,
+    pub(crate) memory: Arc<Memory>,
 }
 
 /// The latest figures of objects, by name.
@@ -53,6 +68,13 @@ pub(crate) fn is_outage(status: &Status) -> bool {
     )
 }
 
+/// For a call that a page can do without: what the user may not see counts as empty.
+pub(crate) fn if_allowed<T: Default>(result: Result<T>) -> Result<T> {
+    result.or_else(
+        |status| if status.code() == Code::PermissionDenied { Ok(T::default()) } else { Err(status) },
+    )
+}
+
 /// Whether a service is among those that the user is restricted to, if to any.
 pub(crate) fn has_service(user: &v1::User, name: &str) -> bool {
     let matches =
@@ -61,7 +83,7 @@ pub(crate) fn has_service(user: &v1::User, name: &str) -> bool {
 }
 
 impl View {
-    pub(crate) async fn load(connection: Connection, url: Url, samples: Samples) -> Self {
+    pub(crate) async fn load(connection: Connection, url: Url, memory: Arc<Memory>) -> Self {
         let absent = || Transport::failing(Status::not_found("this host is in no cluster that ctl knows"));
         let current = connection.cluster.clone().unwrap_or_else(absent);
         let stale = current.clone().with("roadstead-stale", HeaderValue::from_static("true"));
@@ -76,7 +98,26 @@ impl View {
         let caller = ClusterStatusClient::new(cluster.clone()).get_caller(v1::GetCallerRequest {}).await;
         let user = caller.ok().and_then(|caller| caller.into_inner().user);
         let now_ms = status.as_ref().map_or_else(|_| wall_clock::now_ms(), |status| status.now_ms);
-        Self { connection, url, cluster, status, user, now_ms, samples }
+        Self { connection, url, cluster, status, user, now_ms, memory }
+    }
+
+    /// The one part of a page that costs too much to render after each change. An open page keeps it for `max_age`,
+    /// while `version` stays the same.
+    pub(crate) async fn cached(
+        &self,
+        version: u64,
+        max_age: Duration,
+        render: impl Future<Output = Result<Markup>>,
+    ) -> Result<Markup> {
+        if let Some(kept) = &*self.memory.cached.lock()
+            && kept.version == version
+            && kept.at.elapsed() < max_age
+        {
+            return kept.content.clone();
+        }
+        let content = render.await;
+        *self.memory.cached.lock() = Some(Cached { version, at: Instant::now(), content: content.clone() });
+        content
     }
 
     pub(crate) fn is_stale(&self) -> bool {
@@ -156,6 +197,22 @@ impl View {
         let mut client =
             RoutesClient::new(self.cluster.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
         Ok(client.list_routes(v1::ListRoutesRequest::default()).await?.into_inner().routes)
+    }
+
+    /// Cluster volumes, and those of stacks that are on one node.
+    pub(crate) async fn volumes(&self) -> Result<Vec<v1::ClusterVolume>> {
+        let mut client =
+            ClusterVolumesClient::new(self.cluster.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        Ok(client
+            .list_cluster_volumes(v1::ListClusterVolumesRequest { with_plain: true })
+            .await?
+            .into_inner()
+            .volumes)
+    }
+
+    pub(crate) async fn volume(&self, name: &str) -> Result<v1::ClusterVolume> {
+        let volume = self.volumes().await?.into_iter().find(|volume| volume.name == name);
+        volume.ok_or_else(|| Status::not_found(format!("the cluster has no volume {name}")))
     }
 
     pub(crate) async fn container(&self, node: &str, name: &str) -> Result<v1::InspectContainerResponse> {

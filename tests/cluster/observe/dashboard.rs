@@ -44,6 +44,7 @@ fn on_a_cluster(script: &str) {
     let status = scenario(&desk, root.path(), script)
         .env("CONTROLLER_PIDS", json!([0, 1, 2].map(|place| group.pid(place))).to_string())
         .env("AGENT_PIDS", json!(agents.each_ref().map(Node::pid)).to_string())
+        .env("NODE_ADDRESSES", json!([0, 1].map(|place| hosts[place].address())).to_string())
         .env("TEAM_ADDRESS", hosts[2].address())
         .status();
     assert!(status.unwrap().success());
@@ -57,6 +58,16 @@ fn every_page_of_a_cluster_is_accessible_and_shows_markup_as_text() {
 #[test]
 fn actions_follow_their_plans_and_roles_and_outlast_a_leader() {
     on_a_cluster("actions.js");
+}
+
+#[test]
+fn a_backup_is_restored_and_the_files_and_the_trash_of_volumes_are_reached() {
+    on_a_cluster("data.js");
+}
+
+#[test]
+fn canaries_secrets_silences_and_failed_requests_need_no_command_line() {
+    on_a_cluster("daily.js");
 }
 
 #[test]

@@ -17,7 +17,7 @@ async fn requests_are_counted_by_route_service_and_status() {
         Route { maintenance: true, ..with("/closed", Vec::new()) },
     ])
     .await;
-    for url in ["shop.test/a", "shop.test/b", "shop.test/down", "shop.test/closed", "other.test"] {
+    for url in ["shop.test/a", "shop.test/b", "shop.test/down?key=1", "shop.test/closed", "other.test"] {
         router.curl(&[url]).await;
     }
     let leaving = router.send("GET /silent HTTP/1.1\r\nHost: shop.test\r\n\r\n").await;
@@ -42,4 +42,8 @@ async fn requests_are_counted_by_route_service_and_status() {
     ];
     assert_eq!(counted, expected);
     assert!(traffic.iter().all(|one| one.latency_buckets.iter().sum::<u64>() == one.count()));
+
+    let kept = router.client.recent("api".into(), "shop.test/down".into()).await.unwrap();
+    let kept: Vec<_> = kept.iter().map(|one| (one.status, &*one.path, &*one.reason)).collect();
+    assert_eq!(kept, [(503, "/down", "The service has no healthy task.")]);
 }

@@ -51,8 +51,7 @@ impl Requests for Context {
             match answer {
                 Ok(requests) => {
                     // A service that had this name before may have been somebody else's.
-                    let own =
-                        requests.into_iter().filter(|request| request.at_ms >= service.created_at.0);
+                    let own = requests.into_iter().filter(|request| request.at_ms >= service.created_at.0);
                     all.requests
                         .extend(own.map(|request| v1::RecordedRequest { node: node.clone(), ..request }));
                     keep_latest(&mut all.requests);

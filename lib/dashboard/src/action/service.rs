@@ -1,4 +1,4 @@
-//! Scaling, restarting, updating and rolling back a service.
+//! Scaling, restarting, updating and rolling back a service, and ending its canary.
 
 use maud::{Markup, html};
 use proto::v1::control_client::ControlClient;
@@ -8,7 +8,7 @@ use proto::v1::{self, Service, UpdateServiceRequest};
 use tonic::Status;
 
 use super::{APPLY_TIMEOUT, Plan, Step};
-use crate::objects::{image, spec, stack};
+use crate::objects::{has_canary, image, spec, stack};
 use crate::ui::{Tone, list};
 use crate::view::View;
 use crate::{Result, format};
@@ -164,4 +164,49 @@ pub(super) async fn roll_back(view: &View, plan: &mut Plan) -> Result<Step> {
     describe(view, plan, &service, Change::RollBack(request.clone())).await?;
     let mut client = SteerClient::new(view.cluster.clone().with_timeout(APPLY_TIMEOUT));
     Ok(Step::call(async move { client.roll_back_service(request).await }))
+}
+
+async fn read_canary(view: &View, plan: &mut Plan) -> Result<Service> {
+    let service = read(view, plan).await?;
+    if !has_canary(&service) {
+        return Err(Status::failed_precondition(
+            "the service has no canary now; its events say what became of it",
+        ));
+    }
+    Ok(service)
+}
+
+pub(super) async fn promote(view: &View, plan: &mut Plan) -> Result<Step> {
+    let service = read_canary(view, plan).await?;
+    let name = &spec(&service).name;
+    let mut client = view.steer();
+    let explained = client.explain_service(v1::ExplainServiceRequest { service: name.clone() }).await?;
+    plan.summary = format!(
+        "Updates the other replicas to revision {}, with {}.",
+        service.spec_version,
+        format::image(image(&service))
+    );
+    plan.details = html! { @for line in &explained.get_ref().scaling { p.notice.idle { (line) } } };
+    plan.command = view.ctl(&["service", "promote", name]);
+    Ok(Step::call(
+        async move { client.promote_service(v1::PromoteServiceRequest { service: service.id }).await },
+    ))
+}
+
+/// A canary that is part of a deploy ends with all of that.
+pub(super) async fn abort(view: &View, plan: &mut Plan) -> Result<Step> {
+    let service = read_canary(view, plan).await?;
+    let mut client = view.stacks();
+    let stacks = client.list_stacks(v1::ListStacksRequest {}).await?.into_inner().stacks;
+    let stack = stack(&service).to_owned();
+    let last = stacks.iter().find(|it| it.name == stack).and_then(|it| it.revisions.last());
+    let Some(deploy) = last.filter(|last| last.state() == v1::stack_revision::State::Deploying) else {
+        return roll_back(view, plan).await;
+    };
+    plan.basis = format!("{}-{}", plan.basis, deploy.number);
+    plan.summary =
+        format!("Cancels the deploy of stack {stack} by {}, and undoes all its changes:", deploy.user);
+    plan.details = crate::objects::differences(&deploy.differences);
+    plan.command = view.ctl(&["stack", "cancel", &stack]);
+    Ok(Step::call(async move { client.cancel_deploy(v1::CancelDeployRequest { stack }).await }))
 }

@@ -1,19 +1,23 @@
 //! Alerts that fire, findings that do not yet, and who is told.
 
+use std::cmp::Reverse;
+
 use maud::{Markup, html};
 use proto::v1::alerts_client::AlertsClient;
 use proto::v1::{self, Finding};
 
+use super::findings::{self, Objects};
 use super::{Page, events};
-use crate::Result;
 use crate::ui::list::{self, Listing};
-use crate::ui::{self, Tone, finding};
+use crate::ui::{self, Tone};
 use crate::view::View;
+use crate::{Result, action};
 
 pub(super) async fn show(view: &View) -> Result<Page> {
     let mut others = view.status.clone()?.findings;
     let listed = AlertsClient::new(view.cluster.clone()).list_alerts(v1::ListAlertsRequest {}).await;
     let listed = listed.map(tonic::Response::into_inner);
+    let objects = Objects::load(view).await;
     let firing = listed.as_ref().map_or(&[][..], |listed| &listed.alerts);
     others.retain(|it| !firing.iter().any(|alert| alert.check == it.check && alert.object == it.object));
     let panel = |title, content: &dyn Fn(&v1::ListAlertsResponse) -> Markup| {
@@ -23,23 +27,25 @@ pub(super) async fn show(view: &View) -> Result<Page> {
         panel("Firing", &|listed| {
             let text =
                 format!("No alert is firing. A problem becomes one after {} seconds.", listed.delay_seconds);
-            findings(view, listed.alerts.clone(), &text)
+            findings(view, &objects, listed.alerts.clone(), &text)
         }),
-        html! { @if !others.is_empty() { (ui::panel("Other findings", "", Ok(findings(view, others, "")))) } },
+        html! { @if !others.is_empty() { (ui::panel("Other findings", "", Ok(findings(view, &objects, others, "")))) } },
         html! {
             .columns {
                 (panel("Receivers", &|listed| receivers(view, &listed.receivers)))
-                (panel("Silences", &|listed| silences(view, &listed.silences)))
+                (panel("Silences", &|listed| silences(view, &objects, &listed.silences)))
             }
         },
     ];
     parts.push(events::recent(view, "type=alert").await);
-    Ok(Page::new("Alerts", list::filter(&view.url), parts))
+    let controls = html! { (list::filter(&view.url)) (action::SILENCE.button(view, "", "")) };
+    Ok(Page::new("Alerts", controls, parts))
 }
 
-fn findings(view: &View, findings: Vec<Finding>, if_empty: &str) -> Markup {
+fn findings(view: &View, objects: &Objects, mut findings: Vec<Finding>, if_empty: &str) -> Markup {
+    findings.sort_by_key(|it| Reverse(it.severity()));
     let listing = Listing::new(&view.url, findings, |it| format!("{} {}", it.check, it.summary));
-    listing.show(&finding::list(view, &listing.items), &ui::empty(if_empty, ""))
+    listing.show(&findings::list(view, objects, &listing.items), &ui::empty(if_empty, ""))
 }
 
 fn receivers(view: &View, receivers: &[v1::Receiver]) -> Markup {
@@ -62,14 +68,18 @@ fn receivers(view: &View, receivers: &[v1::Receiver]) -> Markup {
     })
 }
 
-fn silences(view: &View, silences: &[v1::Silence]) -> Markup {
+fn silences(view: &View, objects: &Objects, silences: &[v1::Silence]) -> Markup {
     if silences.is_empty() {
         return ui::empty(
             "Nothing is silenced.",
             &view.ctl(&["alert", "silence", "--object", "NAME", "--for", "2h"]),
         );
     }
-    list::table(&html! { th { "Silenced" } th { "Ends" } th { "By" } }, silences, |silence| {
+    let headings =
+        html! { th { "Silenced" } th { "Ends" } th.wide { "By" } th { span.hidden { "Actions" } } };
+    list::table(&headings, silences, |silence| {
+        let name = silence.object.trim_end_matches("_*");
+        let stack = ["service", "volume", "route", "stack"].iter().find_map(|kind| objects.stack(kind, name));
         html! {
             td.prose {
                 @if silence.check.is_empty() { "all alerts" } @else { (silence.check) }
@@ -77,7 +87,8 @@ fn silences(view: &View, silences: &[v1::Silence]) -> Markup {
                 small { (silence.comment) }
             }
             td { (ui::ago(silence.until_ms)) }
-            td { (silence.user) }
+            td.wide { (silence.user) }
+            td.actions { (action::UNSILENCE.button(view, &silence.id.to_string(), stack.unwrap_or_default())) }
         }
     })
 }

@@ -35,7 +35,7 @@ impl Host<'_> {
     }
 
     fn button(&self, action: &Action, name: &str) -> Markup {
-        action.button_with(self.view, name, "node", self.node)
+        action.button_with(self.view, name, "", "node", self.node)
     }
 
     fn ctl(&self, command: &[&str], arguments: &[&str]) -> String {

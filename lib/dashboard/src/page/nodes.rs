@@ -9,12 +9,12 @@ use proto::v1::controllers_client::ControllersClient;
 use proto::v1::node::{Availability, Status};
 use proto::v1::{self, Node, UsageKind};
 
-use super::{Page, events, services, tasks};
+use super::{Page, events, findings, services, tasks};
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{DISK, Graphs, HOST_CPU, MEMORY, NETWORK};
-use crate::ui::{self, Badge, Tone, fact, finding};
+use crate::ui::{self, Badge, Tone, fact};
 use crate::url::Url;
-use crate::view::{Usage, View};
+use crate::view::{Usage, View, if_allowed};
 use crate::{Result, action, format, objects};
 
 /// Of all nodes of a page together.
@@ -91,7 +91,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
         view.tasks(v1::ListTasksRequest::default()),
         controllers(view)
     );
-    let tasks = tasks?;
+    let tasks = if_allowed(tasks)?;
     let listing = Listing::new(&view.url, nodes?, |node| {
         format!("{} {} {}", node.name, node.address, state(node).text)
     });
@@ -169,7 +169,8 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     let node = view.node(name).await?;
     let name = &node.name;
     let owner = format!("node={name}");
-    let tasks = view.tasks(v1::ListTasksRequest { node: node.id.clone(), ..Default::default() }).await?;
+    let tasks =
+        if_allowed(view.tasks(v1::ListTasksRequest { node: node.id.clone(), ..Default::default() }).await)?;
     let graphs = Graphs::of(UsageKind::Node, name, &[HOST_CPU, MEMORY, NETWORK, DISK], owner.clone());
     let (usage, graphs, tasks, events) = tokio::join!(
         view.usage(UsageKind::Node),
@@ -198,14 +199,21 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     };
     let controls = html! {
         a.button href=(Url::section("containers").with("node", name)) { "Containers" }
-        @if node.availability() != Availability::Active { (action::ACTIVATE.button(view, name)) }
-        @if node.availability() != Availability::Drain { (action::DRAIN.button(view, name)) }
+        @if node.availability() != Availability::Active { (action::ACTIVATE.button(view, name, "")) }
+        @if node.availability() != Availability::Drain { (action::DRAIN.button(view, name, "")) }
     };
     let columns = html! { .columns { (ui::panel("Host", "", Ok(host))) (events) } };
     Ok(Page::new(
         name,
         controls,
-        vec![finding::of(view, "node", name), summary, graphs, tasks, paths(view, name).await, columns],
+        vec![
+            findings::of(view, "node", name).await,
+            summary,
+            graphs,
+            tasks,
+            paths(view, name).await,
+            columns,
+        ],
     )
     .with_state(state(&node)))
 }

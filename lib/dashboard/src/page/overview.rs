@@ -3,10 +3,11 @@
 use maud::{Markup, html};
 use proto::v1::{GetStatusResponse, UsageKind};
 
+use super::findings::{self, Objects};
 use super::{Page, events, nodes, services};
 use crate::ui::usage::{Graphs, HOST_CPU, MEMORY, REQUESTS};
 use crate::ui::{self, Tone, finding};
-use crate::view::View;
+use crate::view::{View, if_allowed};
 use crate::{Result, format};
 
 const MAX_FINDINGS: usize = 6;
@@ -31,8 +32,10 @@ pub(super) async fn show(view: &View) -> Result<Page> {
             (finding::tone(worst.severity()).badge(format::count(problems, "problem")))
         } @else if view.status.is_ok() { (Tone::Good.badge("healthy")) }
     };
+    let objects = if view.findings().is_empty() { Objects::default() } else { Objects::load(view).await };
+    let health = view.status.clone().map(|status| health(view, &objects, &status));
     let parts = vec![
-        view.status.as_ref().map_or_else(ui::error, |status| health(view, status)),
+        if_allowed(health).unwrap_or_else(|status| ui::error(&status)),
         graphs,
         ui::panel(
             "Services",
@@ -44,7 +47,7 @@ pub(super) async fn show(view: &View) -> Result<Page> {
     Ok(Page::new("Overview", html! {}, parts).with_state(state))
 }
 
-fn health(view: &View, status: &GetStatusResponse) -> Markup {
+fn health(view: &View, objects: &Objects, status: &GetStatusResponse) -> Markup {
     let tallies = [
         ("Services healthy", "/services", status.services),
         ("Tasks running", "/services", status.tasks),
@@ -66,7 +69,7 @@ fn health(view: &View, status: &GetStatusResponse) -> Markup {
                 html! {
                     @if status.findings.len() > MAX_FINDINGS { a href="/alerts" { "All " (status.findings.len()) } }
                 },
-                Ok(finding::list(view, status.findings.iter().take(MAX_FINDINGS))),
+                Ok(findings::list(view, objects, &status.findings[..status.findings.len().min(MAX_FINDINGS)])),
             ))
         }
     }

@@ -5,7 +5,7 @@ use proto::v1::route_status::Certificate;
 use proto::v1::{self, Route, RouteStatus, UsageKind};
 use tonic::Status;
 
-use super::Page;
+use super::{Page, findings, requests};
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{Graphs, LATENCY, REQUESTS};
 use crate::ui::{self, Badge, Tone, finding};
@@ -102,7 +102,10 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     let first = routes.first().ok_or_else(|| Status::not_found(format!("there is no route {name}")))?;
     let graphs =
         Graphs::of(UsageKind::Route, name, &[REQUESTS, LATENCY], format!("service={}", first.service));
-    let (table, graphs) = tokio::join!(table(view, &routes), graphs.render(view));
+    let services =
+        Vec::from_iter(routes.iter().filter(|it| name_of(it) == name).map(|it| it.service.clone()));
+    let (table, graphs, requests) =
+        tokio::join!(table(view, &routes), graphs.render(view), requests::panel(view, &services, name));
     let summary = html! {
         @for error in routes.iter().map(|it| &it.target_error).chain([&first.error]) {
             @if !error.is_empty() { p.notice.warn { (error) } }
@@ -110,5 +113,5 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
         .panel { (table) }
     };
     let controls = first.route.as_ref().map(open).unwrap_or_default();
-    Ok(Page::new(name, controls, vec![finding::of(view, "route", name), summary, graphs]))
+    Ok(Page::new(name, controls, vec![findings::of(view, "route", name).await, summary, graphs, requests]))
 }

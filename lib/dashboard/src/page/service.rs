@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use proto::v1::service_spec::Mode;
-use proto::v1::{self, Service, Task, UsageKind};
+use proto::v1::{self, Service, Task, TaskState, UsageKind};
 
-use super::{Page, events, routes, services, tasks};
+use super::{Page, events, findings, requests, routes, services, tasks};
 use crate::objects::{self, spec};
 use crate::ui::usage::{CPU, DISK_IO, Graphs, LATENCY, MEMORY, NETWORK, REQUESTS, TASK_HISTORY_MS};
-use crate::ui::{self, Tone, fact, finding, list, range};
+use crate::ui::{self, Tone, fact, list, range};
 use crate::url::Url;
 use crate::view::View;
 use crate::{Result, action, format};
@@ -24,47 +24,57 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     let owner = format!("service={name}");
     let tasks =
         view.tasks(v1::ListTasksRequest { service: service.id.clone(), ..Default::default() }).await?;
-    let rollout = rollout(&service, &tasks);
-    let (graphs, tasks, revisions, placement, events, nodes) = tokio::join!(
+    let stack = objects::stack(&service);
+    let nodes = view.nodes().await.unwrap_or_default();
+    let rollout = rollout(&service, &tasks, &nodes);
+    let routed = Vec::from_iter((!spec(&service).routes.is_empty()).then(|| name.clone()));
+    let (graphs, tasks, revisions, placement, events, requests) = tokio::join!(
         graphs(view, &service, &tasks).render(view),
         tasks::panel(view, tasks),
         view.revisions(name),
         placement(view, name),
         events::recent(view, &owner),
-        view.nodes()
+        requests::panel(view, &routed, "")
     );
     let controls = html! {
         a.button href=(Url::section("logs").with("of", &owner)) { "Logs" }
-        @if spec(&service).mode() == Mode::Replicated { (action::SCALE.button(view, name)) }
-        (action::RESTART.button(view, name))
-        (action::SET_IMAGE.button(view, name))
-        @if revisions.as_ref().is_ok_and(|all| all.len() > 1) { (action::ROLL_BACK.button(view, name)) }
+        @if spec(&service).mode() == Mode::Replicated { (action::SCALE.button(view, name, stack)) }
+        (action::RESTART.button(view, name, stack))
+        (action::SET_IMAGE.button(view, name, stack))
+        @if objects::has_canary(&service) {
+            (action::PROMOTE.button(view, name, stack)) (action::ABORT.button(view, name, stack))
+        } @else if revisions.as_ref().is_ok_and(|all| all.len() > 1) { (action::ROLL_BACK.button(view, name, stack)) }
     };
     let summary = html! {
         .panel {
             dl.summary {
                 (fact("Replicas", services::replicas(&service)))
                 (fact("Image", ui::lines([format::image(objects::image(&service))])))
-                (fact("Address", ui::few(services::addresses(&service, &nodes.unwrap_or_default()))))
-                (fact("Stack", ui::link("stacks", objects::stack(&service))))
+                (fact("Address", ui::few(services::addresses(&service, &nodes))))
+                (fact("Stack", ui::link("stacks", stack)))
                 (fact("Changed", ui::ago(service.updated_at_ms)))
                 @if service.next_run_ms > 0 { (fact("Next run", ui::ago(service.next_run_ms))) }
             }
             (rollout)
         }
     };
-    let revisions = ui::panel("Revisions", "", revisions.map(|all| revision_table(view, name, &all)));
+    let revisions = ui::panel("Revisions", "", revisions.map(|all| revision_table(view, name, stack, &all)));
     let placement = ui::panel("Placement", "", placement);
     let settings = ui::panel("Settings", "", Ok(settings(spec(&service))));
     let columns = html! { .columns { div { (revisions) (settings) } div { (placement) (events) } } };
-    let parts = vec![finding::of(view, "service", name), summary, graphs, tasks, columns];
+    let parts = vec![findings::of(view, "service", name).await, summary, graphs, requests, tasks, columns];
     Ok(Page::new(name, controls, parts).with_state(services::state(view, &service)))
 }
 
-/// The tasks that are alive, by revision and state.
-fn rollout(service: &Service, tasks: &[Task]) -> Markup {
+/// The tasks that are meant to run, by revision and state. One on a lost node stays "running" until that is back.
+fn rollout(service: &Service, tasks: &[Task], nodes: &[v1::Node]) -> Markup {
+    let down =
+        Vec::from_iter(nodes.iter().filter(|it| it.status() == v1::node::Status::Down).map(|it| &it.id));
+    let runs = |task: &Task| task.state() == TaskState::Running && !down.contains(&&task.node_id);
     let mut revisions = BTreeMap::<_, Vec<_>>::new();
-    for task in tasks.iter().filter(|task| objects::is_alive(task)) {
+    for task in
+        tasks.iter().filter(|task| objects::is_alive(task) && task.desired_state() < TaskState::Shutdown)
+    {
         revisions.entry(Reverse(task.spec_version)).or_default().push(task);
     }
     html! {
@@ -73,7 +83,7 @@ fn rollout(service: &Service, tasks: &[Task]) -> Markup {
                 span { "Revision " (revision) }
                 (tasks::blocks(own.clone(), MAX_BLOCKS))
                 span.muted {
-                    (own.iter().filter(|it| it.state() == v1::TaskState::Running).count()) " of " (own.len()) " running"
+                    (own.iter().filter(|it| runs(it)).count()) " of " (own.len()) " running"
                 }
             }
         }
@@ -113,7 +123,7 @@ fn graphs(view: &View, service: &Service, tasks: &[Task]) -> Graphs {
     graphs
 }
 
-fn revision_table(view: &View, service: &str, revisions: &[v1::Revision]) -> Markup {
+fn revision_table(view: &View, service: &str, stack: &str, revisions: &[v1::Revision]) -> Markup {
     let headings =
         html! { th { "Revision" } th.wide { "Image" } th { "Deployed" } th { span.hidden { "Actions" } } };
     list::table(&headings, revisions, |revision| {
@@ -123,7 +133,7 @@ fn revision_table(view: &View, service: &str, revisions: &[v1::Revision]) -> Mar
             td.muted { (ui::ago(revision.since_ms)) }
             td.actions {
                 @if revision.is_current { span.tag { "current" } }
-                @else { (action::ROLL_BACK.button_with(view, service, "value", &revision.number.to_string())) }
+                @else { (action::ROLL_BACK.button_with(view, service, stack, "value", &revision.number.to_string())) }
             }
         }
     })
@@ -187,6 +197,29 @@ fn settings(spec: &v1::ServiceSpec) -> Markup {
             (fact("Secrets, configs", ui::lines(container.files.into_iter().map(|file| file.source))))
             (fact("Environment", ui::lines(container.env.iter().map(|variable| ui::masked(variable)))))
             (fact("Labels", ui::labels(&spec.labels)))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_on_a_lost_node_does_not_count_as_running() {
+        let task = |node: &str, desired: TaskState| Task {
+            node_id: node.into(),
+            state: TaskState::Running.into(),
+            desired_state: desired.into(),
+            ..Task::default()
+        };
+        let nodes =
+            [v1::Node { id: "lost".into(), status: v1::node::Status::Down.into(), ..Default::default() }];
+        for (desired, expected) in
+            [(TaskState::Shutdown, "1 of 1 running"), (TaskState::Running, "1 of 2 running")]
+        {
+            let tasks = [task("up", TaskState::Running), task("lost", desired)];
+            assert!(rollout(&Service::default(), &tasks, &nodes).0.contains(expected), "{expected}");
         }
     }
 }

@@ -22,9 +22,7 @@ pub(super) fn state(view: &View, service: &Service) -> Badge {
     let problem =
         finding::problems(view).find(|it| it.object_type == "service" && it.object == spec(service).name);
     match (service.update_status.as_ref().map(v1::UpdateStatus::state), problem) {
-        _ if service.update_status.as_ref().is_some_and(|it| it.canary_replicas > 0) => {
-            Tone::Busy.badge("canary")
-        }
+        _ if crate::objects::has_canary(service) => Tone::Busy.badge("canary"),
         (Some(State::Updating), _) => Tone::Busy.badge("updating"),
         (Some(State::RollingBack), _) => Tone::Warn.badge("rolling back"),
         (_, Some(problem)) => finding::tone(problem.severity()).badge(match problem.check.as_str() {

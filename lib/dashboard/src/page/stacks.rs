@@ -7,11 +7,11 @@ use proto::v1::stack_revision::State;
 use proto::v1::{self, Stack, StackRevision, UsageKind};
 use tonic::Status;
 
-use super::{Page, events, services};
+use super::{Page, events, findings, services};
 use crate::objects::{self, differences, spec};
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{CPU, Graphs, MEMORY, REQUESTS};
-use crate::ui::{self, Badge, Tone, finding};
+use crate::ui::{self, Badge, Tone};
 use crate::url::Url;
 use crate::view::View;
 use crate::{Result, action, format};
@@ -83,18 +83,22 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     let names = stack.services.iter().map(|service| spec(service).name.clone()).collect();
     let graphs =
         Graphs { names, metrics: &[CPU, MEMORY, REQUESTS], owner: owner.clone(), ..Graphs::default() };
-    let (services, graphs, events) = tokio::join!(
+    let (volumes, services, graphs, events) = tokio::join!(
+        view.volumes(),
         services::listing(view, stack.services.clone()),
         graphs.render(view),
         events::recent(view, &owner)
     );
     let controls = html! {
         a.button href=(Url::section("logs").with("of", &owner)) { "Logs" }
-        @if stack.revisions.len() > 1 { (action::ROLL_BACK_STACK.button(view, name)) }
+        @if volumes.iter().flatten().any(|volume| volume.owner == name && !volume.repository.is_empty()) {
+            (action::BACK_UP_STACK.button(view, name, name)) (action::RESTORE_STACK.button(view, name, name))
+        }
+        @if !rollback_targets(&stack).is_empty() { (action::ROLL_BACK_STACK.button(view, name, name)) }
     };
     let parts = vec![
         html! {
-            (finding::of(view, "stack", name)) @if !stack.progress.is_empty() { p.notice.busy { (stack.progress) } }
+            (findings::of(view, "stack", name).await) @if !stack.progress.is_empty() { p.notice.busy { (stack.progress) } }
         },
         ui::panel("Services", list::filter(&view.url), Ok(services)),
         graphs,
@@ -103,7 +107,16 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     Ok(Page::new(name, controls, parts).with_state(state(view, &stack)))
 }
 
+/// The revisions that worked, without the last of them: that is live, also if later ones have failed.
+fn rollback_targets(stack: &Stack) -> Vec<u64> {
+    let deployed = stack.revisions.iter().rev().filter(|revision| revision.state() == State::Deployed);
+    // A deploy that could not be undone has left no revision live.
+    let is_any_live = stack.revisions.last().is_some_and(|last| last.state() != State::Failed);
+    deployed.skip(is_any_live.into()).map(|revision| revision.number).collect()
+}
+
 fn deploys(view: &View, stack: &Stack) -> Markup {
+    let targets = rollback_targets(stack);
     html! {
         @if stack.revisions.is_empty() { (ui::empty("Only stacks of ctl deploy have revisions.", "")) }
         @for (age, revision) in stack.revisions.iter().rev().enumerate() {
@@ -116,12 +129,34 @@ fn deploys(view: &View, stack: &Stack) -> Markup {
                     @if !revision.message.is_empty() { p.notice.warn { (revision.message) } }
                     (differences(&revision.differences))
                 }
-                @if age > 0 && revision.state() == State::Deployed {
+                @if targets.contains(&revision.number) {
                     .actions {
-                        (action::ROLL_BACK_STACK.button_with(view, &stack.name, "value", &revision.number.to_string()))
+                        (action::ROLL_BACK_STACK.button_with(view, &stack.name, &stack.name, "value", &revision.number.to_string()))
                     }
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_live_revision_is_no_target_of_a_rollback() {
+        let targets = |last| {
+            let revision = |(state, number): (State, u64)| StackRevision {
+                number,
+                state: state.into(),
+                ..Default::default()
+            };
+            let revisions =
+                [State::Deployed, State::Deployed, last].into_iter().zip(1..).map(revision).collect();
+            rollback_targets(&Stack { revisions, ..Stack::default() })
+        };
+        assert_eq!(targets(State::RolledBack), [1]);
+        assert_eq!(targets(State::Deployed), [2, 1]);
+        assert_eq!(targets(State::Failed), [2, 1]);
     }
 }

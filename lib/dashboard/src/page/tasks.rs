@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use super::engine::containers;
 use super::{Page, events, logs};
-use crate::objects::is_alive;
+use crate::objects::{is_alive, stack};
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{CPU, Graphs, MEMORY, NETWORK};
 use crate::ui::{self, Badge, Tone, fact, range};
@@ -135,6 +135,7 @@ pub(super) async fn show(view: &View, id: &str) -> Result<Page> {
 
 async fn describe(view: &View, task: &Task) -> Page {
     let container = tokio::time::timeout(NODE_TIMEOUT, view.container(&task.node_name, &task.id)).await;
+    let service = view.service(&task.service_name).await.unwrap_or_default();
     let inspection =
         container.ok().and_then(Result::ok).map(|it| containers::inspection(&it)).unwrap_or_default();
     let summary = html! {
@@ -157,7 +158,7 @@ async fn describe(view: &View, task: &Task) -> Page {
     };
     let controls = html! {
         @if matches!(task.state(), TaskState::Starting | TaskState::Running) {
-            (action::TERMINAL.button_with(view, &task.id, "node", &task.node_name))
+            (action::TERMINAL.button_with(view, &task.id, stack(&service), "node", &task.node_name))
         }
     };
     Page::new(&name(task), controls, vec![summary]).with_state(state(task))

@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use proto::v1::cluster_volumes_client::ClusterVolumesClient;
 use proto::v1::{self, ClusterVolume, UsageKind};
 use tonic::Status;
 
-use super::{Page, events};
-use crate::objects::spec;
+use super::{Page, events, files, findings};
+use crate::objects::{spec, stack_in};
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{DISK, Graphs};
 use crate::ui::{self, Badge, Tone, finding};
-use crate::view::View;
-use crate::{Result, format};
+use crate::url::Url;
+use crate::view::{View, if_allowed};
+use crate::{Result, action, format, trash};
 
 #[derive(Default)]
 struct Volume {
+    stack: String,
     /// None: each node has its own.
     nodes: Vec<String>,
     services: Vec<String>,
@@ -26,24 +27,28 @@ struct Volume {
 /// Those that services mount, those of stacks, and cluster volumes, by name.
 async fn all(view: &View) -> Result<BTreeMap<String, Volume>> {
     let mut volumes = BTreeMap::<String, Volume>::new();
-    for spec in view.services().await?.iter().map(spec) {
-        let mounts = spec.options.iter().flat_map(|options| &options.mounts);
+    for service in view.services().await? {
+        let mounts = spec(&service).options.iter().flat_map(|options| &options.mounts);
         for mount in mounts.filter(|it| it.kind() == v1::MountKind::Volume && !it.source.is_empty()) {
-            volumes.entry(mount.source.clone()).or_default().services.push(spec.name.clone());
+            volumes.entry(mount.source.clone()).or_default().services.push(spec(&service).name.clone());
         }
     }
-    for it in
-        view.stacks().list_stack_volumes(v1::ListStackVolumesRequest::default()).await?.into_inner().volumes
-    {
-        volumes.insert(it.name, Volume { nodes: it.nodes, services: it.services, cluster: None });
+    let of_stacks = view.stacks().list_stack_volumes(v1::ListStackVolumesRequest::default()).await;
+    for it in if_allowed(of_stacks.map(|listed| listed.into_inner().volumes))? {
+        volumes.insert(
+            it.name,
+            Volume { stack: it.stack, nodes: it.nodes, services: it.services, cluster: None },
+        );
     }
-    let mut client = ClusterVolumesClient::new(view.cluster.clone());
-    for it in
-        client.list_cluster_volumes(v1::ListClusterVolumesRequest::default()).await?.into_inner().volumes
-    {
+    for it in if_allowed(view.volumes().await)? {
         volumes.insert(
             it.name.clone(),
-            Volume { nodes: vec![it.node.clone()], services: it.services.clone(), cluster: Some(it) },
+            Volume {
+                stack: it.owner.clone(),
+                nodes: vec![it.node.clone()],
+                services: it.services.clone(),
+                cluster: Some(it),
+            },
         );
     }
     Ok(volumes)
@@ -77,7 +82,7 @@ async fn table(view: &View, volumes: &[(String, Volume)]) -> Markup {
     list::table(&headings, volumes, |(name, volume)| {
         let cluster = volume.cluster.clone().unwrap_or_default();
         html! {
-            td { (ui::link("volumes", name)) @if volume.cluster.is_some() { " " span.tag { "cluster" } } }
+            td { (ui::link("volumes", name)) @if volume.cluster.is_some() && !cluster.is_plain { " " span.tag { "cluster" } } }
             td { (state(view, name, volume)) }
             td { (ui::links("nodes", &volume.nodes)) @if volume.nodes.is_empty() { span.muted { "one per node" } } }
             td.wide { (ui::meter(usage.of(name).disk_bytes, 0.0, cluster.size_bytes as f64, format::bytes)) }
@@ -101,7 +106,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
     let empty = ui::empty("No service has a volume yet. Create one that can move between nodes:", &command);
     Ok(Page::new(
         "Volumes",
-        list::filter(&view.url),
+        html! { (list::filter(&view.url)) a.button href="/trash" { "Trash" } },
         vec![listing.panel(&table(view, &listing.items).await, &empty)],
     ))
 }
@@ -122,5 +127,40 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
         @for problem in found.1.cluster.iter().flat_map(|volume| &volume.problems) { p.notice.warn { (problem) } }
         .panel { (table) }
     };
-    Ok(Page::new(name, html! {}, vec![finding::of(view, "volume", name), summary, graphs, events]))
+    let Volume { stack, nodes, cluster, .. } = &found.1;
+    let cluster = cluster.clone().unwrap_or_default();
+    let controls = html! {
+        // The data of a stack may also be a path of its host.
+        @if let ([node], false) = (&nodes[..], name.starts_with('/')) { (files::button(view, name, stack, node)) }
+        @if !cluster.repository.is_empty() { a.button href=(Url::object("backups", name)) { "Backups" } }
+        @if cluster.size_bytes > 0 { (action::RESIZE.button(view, name, stack)) }
+    };
+    Ok(Page::new(name, controls, vec![findings::of(view, "volume", name).await, summary, graphs, events]))
+}
+
+pub(super) async fn trash(view: &View) -> Result<Page> {
+    let trash::Trash { entries, warnings } = trash::list(view).await?;
+    let controls = html! {
+        (list::filter(&view.url)) @if !entries.is_empty() { (action::EMPTY_TRASH.button(view, "", "")) }
+    };
+    let listing = Listing::new(&view.url, entries, |it| format!("{} {}", it.volume.name, it.node));
+    let headings = html! {
+        th { "Volume" } th.wide { "Node" } th { "Removed" } th.wide { "Expires" } th { span.hidden { "Actions" } }
+    };
+    let table = list::table(&headings, &listing.items, |entry| {
+        html! {
+            td.prose title=(entry.key) { (entry.volume.name) @if !entry.volume.is_live { " " span.tag { "copy" } } }
+            td.wide { (ui::link("nodes", &entry.node)) }
+            td { (ui::ago(entry.removed_at_ms)) }
+            td.wide.muted { (ui::ago(entry.expires_at_ms)) }
+            td.actions {
+                @for action in [action::UNDELETE, action::PURGE] {
+                    (action.button_with(view, &entry.key, stack_in(&entry.volume.labels), "node", &entry.node))
+                }
+            }
+        }
+    });
+    let empty =
+        ui::empty("The trash is empty. Volumes that are removed or replaced stay here for a day.", "");
+    Ok(Page::new("Trash", controls, vec![ui::warnings(&warnings), listing.panel(&table, &empty)]))
 }

@@ -9,8 +9,8 @@ use crate::format;
 /// The size of the coordinate system of paths.
 const WIDTH: f64 = 1000.0;
 const HEIGHT: f64 = 200.0;
-/// The least distance between two labels of marks, as a fraction of the width.
-const LABEL_DISTANCE: f64 = 0.09;
+/// Of a mark's label, as a fraction of the narrowest graph's width.
+const LETTER_WIDTH: f64 = 0.036;
 
 /// The time that a graph covers, and the distance between its points.
 #[derive(Debug, Clone, Copy)]
@@ -155,10 +155,11 @@ impl Graph<'_> {
     }
 
     fn marks(&self) -> Markup {
-        let mut last_label = f64::MAX;
-        let mut has_room = |fraction: f64| {
-            let has_room = last_label - fraction > LABEL_DISTANCE;
-            last_label = if has_room { fraction } else { last_label };
+        let mut free_until = f64::MAX;
+        let mut has_room = |fraction: f64, label: &str| {
+            let half = LETTER_WIDTH * (label.len() + 1) as f64 / 2.0;
+            let has_room = fraction + half < free_until;
+            free_until = if has_room { fraction - half } else { free_until };
             has_room
         };
         html! {
@@ -168,7 +169,7 @@ impl Graph<'_> {
                     title { (mark.description) }
                     line y2="100%" {}
                     circle r="3" {}
-                    @if has_room(fraction) { text y="-6" { (mark.label) } }
+                    @if has_room(fraction, &mark.label) { text y="-6" { (mark.label) } }
                 }
             }
         }
@@ -178,6 +179,19 @@ impl Graph<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_label_that_would_touch_a_newer_one_is_left_out() {
+        let marks = [(90, "create"), (78, "update"), (50, "scale")].map(|(at_ms, label)| Mark {
+            at_ms,
+            label: label.into(),
+            description: String::new(),
+        });
+        let axis = Axis { since_ms: 0, until_ms: 100, step_ms: 1 };
+        let graph =
+            Graph { title: "", unit: format::rate, min_top: 1.0, axis, series: Vec::new(), marks: &marks };
+        assert_eq!(marks.each_ref().map(|mark| graph.marks().0.contains(&mark.label)), [true, false, true]);
+    }
 
     #[test]
     fn a_gap_stays_a_gap() {

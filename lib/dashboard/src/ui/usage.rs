@@ -8,7 +8,7 @@ use proto::v1::{self, UsageFigures, UsageKind, UsageSeries};
 use super::graph::{Axis, Graph, Mark, Series};
 use super::range::{self, Range};
 use crate::url::Url;
-use crate::view::View;
+use crate::view::{View, if_allowed};
 use crate::{Result, format};
 
 const MAX_POINTS: u32 = 120;
@@ -132,6 +132,9 @@ impl Graphs {
     pub(crate) async fn render(self, view: &View) -> Markup {
         let default = self.default_range(view).await;
         let graphs = self.graphs(view, Range::of(view, default)).await;
+        if super::is_denied(&graphs) {
+            return html! {};
+        }
         let related =
             |section| range::carry(&view.url, default, &Url::section(section).with("of", &self.owner));
         html! {
@@ -179,7 +182,8 @@ impl Graphs {
         };
         let history = view.history(request).await?;
         let axis = Axis { since_ms, until_ms, step_ms: history.step_ms };
-        let marks = if self.has_deploys() { self.marks(view, axis).await } else { Ok(Vec::new()) };
+        let marks =
+            if self.has_deploys() { if_allowed(self.marks(view, axis).await) } else { Ok(Vec::new()) };
         let graphs = self.metrics.iter().map(|metric| Graph {
             title: metric.title,
             unit: metric.unit,

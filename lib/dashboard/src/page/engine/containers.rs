@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::Host;
 use crate::log::Query;
+use crate::objects::stack_in;
 use crate::page::{Page, logs, service, services};
 use crate::ui::list::{self, Listing};
 use crate::ui::{self, Badge, Tone, fact};
@@ -56,7 +57,7 @@ async fn usage(host: &Host<'_>, containers: &[Container]) -> HashMap<String, Usa
     let request = v1::ListContainerUsageRequest { containers, all: false };
     let listed = host.view.node_control(host.node).list_container_usage(request).await;
     let samples = listed.map(|listed| listed.into_inner().usages).unwrap_or_default();
-    let mut kept = host.view.samples.lock();
+    let mut kept = host.view.memory.samples.lock();
     let before = std::mem::replace(&mut *kept, samples.into_iter().map(|it| (it.id.clone(), it)).collect());
     let figures = |now: &v1::ContainerUsageResponse| UsageFigures {
         cpu_cores: (before.get(&now.id).filter(|then| then.at_ns < now.at_ns && then.cpu_ns <= now.cpu_ns))
@@ -206,7 +207,9 @@ pub(super) async fn show(host: &Host<'_>, name: &str) -> Result<Page> {
         }
     };
     let controls = html! {
-        @if container.state == "running" { (host.button(&action::TERMINAL, &container.name)) }
+        @if container.state == "running" {
+            (action::TERMINAL.button_with(host.view, &container.name, stack_in(&container.labels), "node", host.node))
+        }
         (actions(host, &container))
     };
     let parts = vec![summary, logs::panel(host.view), ui::panel("Settings", "", Ok(settings))];

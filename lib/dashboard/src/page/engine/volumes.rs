@@ -7,7 +7,8 @@ use proto::v1::ListVolumesRequest;
 use proto::v1::volumes_client::VolumesClient;
 
 use super::Host;
-use crate::page::Page;
+use crate::objects::stack_in;
+use crate::page::{Page, files};
 use crate::ui::list::{self, Listing};
 use crate::ui::{self, Tone};
 use crate::{Result, action};
@@ -37,6 +38,7 @@ pub(super) async fn list(host: &Host<'_>) -> Result<Page> {
             td.wide.muted { (volume.driver) }
             td.wide.muted { (ui::ago(volume.created_at_ms)) }
             td.actions {
+                (files::button(host.view, &volume.name, stack_in(&volume.labels), host.node))
                 @if volume.containers.is_empty() && !is_managed { (host.button(&action::REMOVE_VOLUME, &volume.name)) }
             }
         }

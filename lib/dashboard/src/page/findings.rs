@@ -1,0 +1,161 @@
+//! What is wrong, each with the command that helps, as in `ctl status`, and with its remedy as a button.
+
+use maud::{Markup, html};
+use proto::v1::update_status::State;
+use proto::v1::{ClusterVolume, Finding, Service, Severity};
+
+use super::routes;
+use crate::action::{self, Action};
+use crate::format;
+use crate::objects::{self, spec};
+use crate::ui::{self, finding};
+use crate::url::Url;
+use crate::view::View;
+
+const MAX_OF_OBJECT: usize = 10;
+
+/// What findings and silences name.
+#[derive(Default)]
+pub(super) struct Objects {
+    services: Vec<Service>,
+    volumes: Vec<ClusterVolume>,
+}
+
+impl Objects {
+    /// If a call fails, findings are still shown, with fewer buttons.
+    pub(super) async fn load(view: &View) -> Self {
+        let (services, volumes) = tokio::join!(view.services(), view.volumes());
+        Self { services: services.unwrap_or_default(), volumes: volumes.unwrap_or_default() }
+    }
+
+    fn service(&self, name: &str) -> Option<&Service> {
+        self.services.iter().find(|service| spec(service).name == name)
+    }
+
+    pub(super) fn stack(&self, kind: &str, name: &str) -> Option<&str> {
+        let has_route = |service: &&Service| {
+            spec(service).routes.iter().any(|route| route.host == name || routes::name(route) == name)
+        };
+        match kind {
+            "stack" => self.services.iter().map(objects::stack).find(|stack| *stack == name),
+            "service" => self.service(name).map(objects::stack),
+            "route" => self.services.iter().find(has_route).map(objects::stack),
+            "volume" => self.volumes.iter().find(|volume| volume.name == name).map(|volume| &*volume.owner),
+            _ => None,
+        }
+    }
+
+    /// The actions that help, and the name of their object.
+    fn remedies<'a>(&self, finding: &'a Finding) -> (&'static [Action], &'a str) {
+        let update = || Some(self.service(&finding.object)?.update_status.as_ref()?.state());
+        let actions: &[Action] = match (&*finding.check, &*finding.object_type) {
+            ("canary", "service") => &[action::PROMOTE, action::ABORT],
+            ("fixed-address", "service") => &[action::RESTART],
+            ("deploy-failed", "service") if update() == Some(State::Paused) => &[action::ROLL_BACK],
+            ("backup", "volume") => &[action::BACK_UP],
+            ("backup", "cluster") => &[action::BACK_UP_CLUSTER],
+            ("disk", "volume") => &[action::RESIZE],
+            ("alert-delivery", "receiver") => &[action::TEST_RECEIVER],
+            // Only the controllers know what loses least, and the command is their choice.
+            ("volume-lost" | "volume-copy", "volume") => match Vec::from_iter(finding.command.split(' '))[..]
+            {
+                ["ctl", "volume", "undelete", key] => return (&[action::UNDELETE], key),
+                ["ctl", "volume", "restore", _] => &[action::RESTORE],
+                ["ctl", "volume", "failover", ..] => &[action::FAIL_OVER],
+                _ => &[],
+            },
+            _ => &[],
+        };
+        (actions, &finding.object)
+    }
+}
+
+/// Where to look next, if not at the object's own page.
+fn evidence(finding: &Finding) -> Markup {
+    let owner = format!("{}={}", finding.object_type, finding.object);
+    html! {
+        @match &*finding.check {
+            "crash-loop" | "job-failed" | "deploy-failed" => a.button href=(Url::section("logs").with("of", owner)) { "Logs" },
+            "no-backup" => a.button href="/backups" { "Backups" },
+            _ => {},
+        }
+    }
+}
+
+pub(super) fn list(view: &View, objects: &Objects, findings: &[Finding]) -> Markup {
+    html! {
+        ul.findings {
+            @for it in findings {
+                @let summary = format::truncate(&it.summary, 400);
+                @let stack = objects.stack(&it.object_type, &it.object).unwrap_or_default();
+                @let (remedies, name) = objects.remedies(it);
+                li {
+                    (finding::tone(it.severity()).badge(views::status::severity_name(it.severity())))
+                    div {
+                        @match finding::object_url(&it.object_type, &it.object) {
+                            Some(url) => a href=(url) { (summary) },
+                            None => span { (summary) },
+                        }
+                        @if it.since_ms > 0 { small { "began " (ui::ago(it.since_ms)) } }
+                        @if it.is_silenced { span.tag { "silenced" } }
+                    }
+                    @match it.command.strip_prefix("ctl ") {
+                        Some(rest) => (ui::command(&format!("{} {rest}", view.connection.ctl))),
+                        None => (ui::command(&it.command)),
+                    }
+                    span.actions {
+                        @for action in remedies { (action.button(view, name, stack)) }
+                        (evidence(it))
+                        @if it.severity() > Severity::Info && !it.is_silenced {
+                            (action::SILENCE.button_with(view, &it.object, stack, "check", &it.check))
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Those of one object; nothing if it has none.
+pub(super) async fn of(view: &View, kind: &str, name: &str) -> Markup {
+    let mut own = Vec::from_iter(
+        view.findings().iter().filter(|it| it.object_type == kind && it.object == name).cloned(),
+    );
+    if own.is_empty() {
+        return html! {};
+    }
+    own.truncate(MAX_OF_OBJECT);
+    let objects = Objects::load(view).await;
+    html! { .panel { (list(view, &objects, &own)) } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remedy_is_offered_only_where_it_helps() {
+        for (check, kind, command, expected) in [
+            ("disk", "volume", "", "resize data"),
+            ("disk", "node", "", ""),
+            ("deploy-failed", "service", "", ""),
+            ("volume-lost", "volume", "ctl volume undelete key-1", "undelete key-1"),
+            ("volume-lost", "volume", "ctl volume restore data", "restore data"),
+            ("volume-lost", "volume", "ctl volume rm data", ""),
+            ("volume-copy", "volume", "ctl volume failover --dry-run data", "failover data"),
+        ] {
+            let finding = Finding {
+                check: check.into(),
+                object_type: kind.into(),
+                object: "data".into(),
+                command: command.into(),
+                ..Finding::default()
+            };
+            let (actions, name) = Objects::default().remedies(&finding);
+            assert_eq!(
+                actions.first().map(|action| format!("{} {name}", action.id)).unwrap_or_default(),
+                expected
+            );
+        }
+    }
+}
