@@ -22,7 +22,10 @@ const listen = (port, handler) => once(createServer(tls, handler).listen(port, a
 const rsa = generateKeyPairSync("rsa", { modulusLength: 2048 });
 
 function jobToken(iss, { audience, exp = Date.now() / 1000 + 3000, ...claims }) {
-  const parts = [{ alg: "RS256", kid: "1" }, { iss, sub: "job", aud: audience, exp: Math.floor(exp), ...claims }];
+  const parts = [
+    { alg: "RS256", kid: "1" },
+    { iss, sub: "job", aud: audience, exp: Math.floor(exp), ...claims },
+  ];
   const message = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
   return `${message}.${sign("sha256", Buffer.from(message), rsa.privateKey).toString("base64url")}`;
 }
@@ -34,7 +37,9 @@ await listen(9001, (request, response) => {
   const pages = {
     ".well-known": { issuer, jwks_uri: `${issuer}/keys` },
     keys: { keys: [{ kty: "unknown" }, { ...rsa.publicKey.export({ format: "jwk" }), kid: "1" }] },
-    token: request.headers.authorization === "Bearer job" && { value: jobToken(issuer, Object.fromEntries(url.searchParams)) },
+    token: request.headers.authorization === "Bearer job" && {
+      value: jobToken(issuer, Object.fromEntries(url.searchParams)),
+    },
   };
   response.end(JSON.stringify(pages[page]));
 });
@@ -43,16 +48,21 @@ if (people) {
   const { default: Provider } = await import("oidc-provider");
   const groups = (name) => JSON.parse(readFileSync("groups.json", "utf8"))[name] ?? [];
   const provider = new Provider(`https://${address}:9000`, {
-    clients: [{
-      client_id: "roadstead",
-      client_secret: "s3cret +/%&",
-      redirect_uris: ["http://127.0.0.1:7481/callback", "https://team.test:7480/login/callback"],
-      id_token_signed_response_alg: "ES256",
-    }],
+    clients: [
+      {
+        client_id: "roadstead",
+        client_secret: "s3cret +/%&",
+        redirect_uris: ["http://127.0.0.1:7481/callback", "https://team.test:7480/login/callback"],
+        id_token_signed_response_alg: "ES256",
+      },
+    ],
     jwks: { keys: [generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey.export({ format: "jwk" })] },
     claims: { profile: ["preferred_username"], groups: ["groups"] },
     pkce: { required: () => true },
-    findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, preferred_username: sub, groups: groups(sub) }) }),
+    findAccount: (_, sub) => ({
+      accountId: sub,
+      claims: () => ({ sub, preferred_username: sub, groups: groups(sub) }),
+    }),
   });
   await listen(9000, provider.callback());
 }

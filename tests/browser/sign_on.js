@@ -24,9 +24,12 @@ function start(program, args, options) {
   const child = spawn(program, args, options);
   children.push(child);
   let said = "";
-  for (const stream of [child.stdout, child.stderr]) stream.on("data", (data) => { said += data; });
+  for (const stream of [child.stdout, child.stderr])
+    stream.on("data", (data) => {
+      said += data;
+    });
   const says = async (pattern) => {
-    await until(`${program} says ${pattern}`, () => pattern.test(said) || child.stderr.closed && child.stdout.closed);
+    await until(`${program} says ${pattern}`, () => pattern.test(said) || (child.stderr.closed && child.stdout.closed));
     assert.match(said, pattern);
     return pattern.exec(said);
   };
@@ -37,11 +40,20 @@ function start(program, args, options) {
 async function startGitea() {
   const home = mkdtempSync("/tmp/gitea-");
   chownSync(home, NOBODY, NOBODY);
-  writeFileSync("app.ini", `[server]\nPROTOCOL=https\nROOT_URL=${GITEA}\nCERT_FILE=${home}/provider.pem\nKEY_FILE=${home}/provider.key\nDISABLE_SSH=true
+  writeFileSync(
+    "app.ini",
+    `[server]\nPROTOCOL=https\nROOT_URL=${GITEA}\nCERT_FILE=${home}/provider.pem\nKEY_FILE=${home}/provider.key\nDISABLE_SSH=true
     [database]\nDB_TYPE=sqlite3\nSQLITE_JOURNAL_MODE=OFF\n[security]\nINSTALL_LOCK=true\n[cron.update_checker]\nENABLED=false
-    [oauth2]\nJWT_SIGNING_PRIVATE_KEY_FILE=${home}/signing.key\n`);
+    [oauth2]\nJWT_SIGNING_PRIVATE_KEY_FILE=${home}/signing.key\n`,
+  );
   execFileSync("openssl", ["genrsa", "-out", "signing.key", "2048"]);
-  for (const file of ["app.ini", "provider.pem", "provider.key", "signing.key", `${homedir()}/.cache/roadstead/gitea/bin/gitea`]) {
+  for (const file of [
+    "app.ini",
+    "provider.pem",
+    "provider.key",
+    "signing.key",
+    `${homedir()}/.cache/roadstead/gitea/bin/gitea`,
+  ]) {
     const copy = `${home}/${file.split("/").pop()}`;
     copyFileSync(file, copy);
     chownSync(copy, NOBODY, NOBODY);
@@ -52,9 +64,14 @@ async function startGitea() {
   const account = `--username dora --password ${PASSWORD} --email dora@example.test --must-change-password=false`;
   execFileSync(`${home}/gitea`, args(`admin user create ${account}`), options);
   const curl = `-fsS --noproxy * --cacert provider-ca.pem -u dora:${PASSWORD} --json`.split(" ");
-  const post = (path, body) => JSON.parse(execFileSync("curl", [...curl, JSON.stringify(body), `${GITEA}/api/v1/${path}`]));
+  const post = (path, body) =>
+    JSON.parse(execFileSync("curl", [...curl, JSON.stringify(body), `${GITEA}/api/v1/${path}`]));
   post("orgs", { username: "shop" });
-  const client = post("user/applications/oauth2", { name: "cluster", confidential_client: true, redirect_uris: [`${DASHBOARD}/login/callback`] });
+  const client = post("user/applications/oauth2", {
+    name: "cluster",
+    confidential_client: true,
+    redirect_uris: [`${DASHBOARD}/login/callback`],
+  });
   addIssuer("gitea", GITEA, client.client_id, client.client_secret);
 }
 
@@ -96,7 +113,10 @@ async function withGitea() {
     assert.doesNotMatch(await response.text(), /marked/, path);
   }
   await restoreBackup(tab, "shop");
-  assert.deepEqual(JSON.parse(ctl("audit ls -o json")).filter((entry) => entry.refused), []);
+  assert.deepEqual(
+    JSON.parse(ctl("audit ls -o json")).filter((entry) => entry.refused),
+    [],
+  );
 
   await tab.go("/services/shop_db");
   const terminal = await tab.openTerminal();

@@ -11,7 +11,7 @@ pub(crate) mod user;
 
 use crate::object::{User, UserRole};
 
-pub use self::object::{Kind, OWNER_LABEL, Object, namespace};
+pub use self::object::{Kind, Object, namespace};
 
 /// What a user wants to do with an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

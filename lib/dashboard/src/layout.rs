@@ -109,7 +109,7 @@ pub(crate) fn document(view: &View, page: Page) -> Markup {
                     dl.keys {
                         dt { kbd { "/" } } dd { "Filter or search" }
                         dt { kbd { "j" } kbd { "k" } } dd { "Next, previous row" }
-                        @for section in sections(view).chain(HOST) {
+                        @for section in sections(view).chain(host_sections(view)) {
                             dt { kbd { "g" } kbd { (section.key) } } dd { (section.label) }
                         }
                     }
@@ -125,6 +125,12 @@ fn sections(view: &View) -> impl Iterator<Item = &'static Section> {
     let is_admin =
         view.user.as_ref().is_some_and(|user| access::refusal(user, Role::Admin, None, None).is_none());
     cluster.iter().chain(if is_admin { ADMIN } else { &[] })
+}
+
+/// A node's images and builds are not a team's.
+fn host_sections(view: &View) -> &'static [Section] {
+    let is_team = view.user.as_ref().is_some_and(|user| views::user::stacks(user).is_some());
+    if is_team && view.connection.engine.is_none() { &[] } else { HOST }
 }
 
 /// The pieces of a page that are replaced separately; the first is the navigation.
@@ -180,8 +186,8 @@ fn navigation(view: &View, current: &str, node: &str) -> Markup {
         }
         nav aria-label="Pages" {
             @for section in sections(view) { (link(section, "")) }
-            @if view.connection.cluster.is_some() { small { "One host" } }
-            @for section in HOST { (link(section, node)) }
+            @if view.connection.cluster.is_some() && !host_sections(view).is_empty() { small { "One host" } }
+            @for section in host_sections(view) { (link(section, node)) }
         }
         .account {
             @if let Some(user) = &view.user {

@@ -77,9 +77,8 @@ pub(crate) fn if_allowed<T: Default>(result: Result<T>) -> Result<T> {
 
 /// Whether a service is among those that the user is restricted to, if to any.
 pub(crate) fn has_service(user: &v1::User, name: &str) -> bool {
-    let matches =
-        |rule: &String| rule.strip_suffix('*').map_or(rule == name, |prefix| name.starts_with(prefix));
-    user.services.is_empty() || user.services.iter().any(matches)
+    user.services.is_empty()
+        || user.services.iter().any(|service| container_spec::pattern::matches(service, name))
 }
 
 impl View {

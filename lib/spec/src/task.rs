@@ -27,6 +27,8 @@ pub const MAX_FOLDER_ENTRIES: usize = 200_000;
 
 /// The label that names the stack of a service, container, volume, network, secret or config, as in Docker.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// Gives a network, secret or config to a stack without making it part of the stack's file, so that no deploy removes it.
+pub const OWNER_LABEL: &str = "roadstead.owner";
 /// The label of a mount of a project's volume: the mounted path, relative to the project.
 pub const PROJECT_PATH_LABEL: &str = "roadstead.project-path";
 

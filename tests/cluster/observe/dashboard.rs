@@ -45,6 +45,7 @@ fn on_a_cluster(script: &str) {
         .env("CONTROLLER_PIDS", json!([0, 1, 2].map(|place| group.pid(place))).to_string())
         .env("AGENT_PIDS", json!(agents.each_ref().map(Node::pid)).to_string())
         .env("NODE_ADDRESSES", json!([0, 1].map(|place| hosts[place].address())).to_string())
+        .env("DESK_ADDRESS", desk.address())
         .env("TEAM_ADDRESS", hosts[2].address())
         .status();
     assert!(status.unwrap().success());
@@ -68,6 +69,11 @@ fn a_backup_is_restored_and_the_files_and_the_trash_of_volumes_are_reached() {
 #[test]
 fn canaries_secrets_silences_and_failed_requests_need_no_command_line() {
     on_a_cluster("daily.js");
+}
+
+#[test]
+fn a_person_signs_on_restores_a_backup_and_is_thrown_out_with_their_user() {
+    on_a_cluster("sign_on.js");
 }
 
 #[test]

@@ -3,11 +3,11 @@
 
 use std::collections::HashMap;
 
-use container_spec::task::ONE_OFF_LABEL;
+use container_spec::task::{ONE_OFF_LABEL, OWNER_LABEL};
 use controller_api::access::{require, require_rules};
 use controller_api::error::ApiError;
 use controller_api::{convert, find, redact};
-use controller_core::access::{Action, Kind, OWNER_LABEL, Object, may, rule};
+use controller_core::access::{Action, Kind, Object, may, rule};
 use controller_core::spec::network::INGRESS_OPTION;
 use controller_core::{INGRESS, STACK_LABEL};
 use proto::v1;
@@ -77,6 +77,7 @@ fn of_services(call: &str) -> Option<Guard> {
                 );
             })
             .hiding_values(),
+        // Paths say as much as a log does.
         "Requests/ListRequests" => check::<v1::ListRequestsRequest>(|scope, it| {
             require(scope.user, Action::ReadLogs, &scope.find_service(&it.service)?)
         })

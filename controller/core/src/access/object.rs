@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use container_spec::task::OWNER_LABEL;
 use container_spec::{image, pattern};
 
 use crate::object::{File, Network, STACK_LABEL, Task};
 use crate::spec::{FileKind, ServiceSpec};
 use crate::state::State;
 use crate::volume::cluster::{owner, services_mounting};
-
-/// Gives a network, secret or config to a stack without making it part of the stack's file, so that no deploy removes it.
-pub const OWNER_LABEL: &str = "roadstead.owner";
 
 /// The kinds of objects that have owners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,11 @@
 //! Secrets, without their values.
 
+use container_spec::task::{OWNER_LABEL, STACK_LABEL};
 use maud::html;
 use proto::v1;
 use proto::v1::secrets_client::SecretsClient;
 
 use super::Page;
-use crate::objects::stack_in;
 use crate::ui::list::{self, Listing};
 use crate::view::View;
 use crate::{Result, action, ui};
@@ -21,7 +21,8 @@ pub(super) async fn list(view: &View) -> Result<Page> {
     };
     let table = list::table(&headings, &listing.items, |secret| {
         let newest = secret.versions.last().copied().unwrap_or_default();
-        let stack = stack_in(&secret.labels);
+        let stack =
+            secret.labels.get(STACK_LABEL).or(secret.labels.get(OWNER_LABEL)).map_or("", String::as_str);
         html! {
             td { (secret.name) }
             td.num { (newest.number) }

@@ -18,7 +18,17 @@ const MAX_ENTRIES: u32 = 1000;
 fn rights(user: &v1::User) -> Vec<String> {
     let services = user.services.iter().map(|name| format!("service {name}"));
     let nodes = user.nodes.iter().map(|name| format!("Docker socket of {name}"));
-    services.chain(user.allowed.clone()).chain(nodes).collect()
+    let stacks = views::user::stacks(user).map(|_| format!("stacks {}", views::user::stacks_cell(user)));
+    let quota = views::user::quota(user).into_iter().map(|limit| format!("quota {limit}"));
+    let sign_on = views::user::sign_on(user).into_iter().map(|claims| format!("sign-on with {claims}"));
+    stacks
+        .into_iter()
+        .chain(services)
+        .chain(user.allowed.clone())
+        .chain(quota)
+        .chain(nodes)
+        .chain(sign_on)
+        .collect()
 }
 
 pub(super) async fn list(view: &View) -> Result<Page> {
