@@ -15,6 +15,7 @@ pub(super) fn misplaced(key: &str, value: &Node, is_top_level: bool) -> Option<S
     let key = match key {
         "x-autoscaling" => AUTOSCALE,
         "x-canary" => CANARY,
+        "x-cron" => SCHEDULE,
         other => other,
     };
     let is_close =

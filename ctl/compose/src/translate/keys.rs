@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Finding, extensions};
-use crate::error::Position;
+use crate::error::{Position, suggestion};
 use crate::node::{Node, Value};
 
 pub(super) type Report = RefCell<BTreeSet<Finding>>;
@@ -14,6 +14,8 @@ pub(super) struct Keys<'a> {
     node: &'a Node,
     path: String,
     taken: RefCell<BTreeSet<String>>,
+    /// The keys of extensions that were looked for. Loading has checked the spelling of all others.
+    expected: RefCell<Vec<String>>,
     report: &'a Report,
 }
 
@@ -24,7 +26,9 @@ impl Drop for Keys<'_> {
                 continue;
             }
             if !key.starts_with("x-") {
-                self.refuse(key, "a cluster does not support this key here; remove it");
+                let close = suggestion(key, self.expected.borrow().iter().map(String::as_str));
+                let advice = if close.is_empty() { "; remove it" } else { &close };
+                self.refuse(key, &format!("a cluster does not support this key here{advice}"));
             } else if let Some(message) = extensions::misplaced(key, node, self.path.is_empty()) {
                 self.warning(key, message);
             }
@@ -34,7 +38,7 @@ impl Drop for Keys<'_> {
 
 impl<'a> Keys<'a> {
     pub(super) fn new(node: &'a Node, path: String, report: &'a Report) -> Self {
-        Self { node, path, taken: RefCell::default(), report }
+        Self { node, path, taken: RefCell::default(), expected: RefCell::default(), report }
     }
 
     fn take(&self, key: &str) -> Option<&'a Node> {
@@ -58,6 +62,9 @@ impl<'a> Keys<'a> {
 
     /// The text of an `x-` key, whose type loading has not checked.
     pub(super) fn extension(&self, key: &str) -> Option<String> {
+        if self.node.get(key).is_none() {
+            self.expected.borrow_mut().push(key.to_owned());
+        }
         let text = self.take(key)?.scalar();
         if text.is_none() {
             self.error(key, "expected a single value, not a list or mapping");

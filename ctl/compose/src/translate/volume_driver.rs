@@ -14,6 +14,16 @@ pub(super) fn read(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut VolumeOpt
     options.options = volume.pairs("driver_opts");
     options.driver = Some(volume.text("driver")).filter(|driver| driver != "local").unwrap_or_default();
     read_backup(volume, stack, options);
+    let is_of_cluster = |key: &&String| {
+        ["copies", "every", "on-loss", "max-loss", "lease"].contains(&key.as_str())
+            || key.starts_with("backup-")
+    };
+    if options.driver.is_empty()
+        && !volume.is_object(BACKUP)
+        && let Some(key) = options.options.keys().find(is_of_cluster)
+    {
+        volume.error("driver_opts", format!("{key:?} is an option of cluster volumes; add driver: cluster"));
+    }
 }
 
 /// Adds `x-backup`, and checks all options. Backups are the cluster's work, so they imply its driver.

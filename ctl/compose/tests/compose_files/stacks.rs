@@ -270,3 +270,20 @@ fn scaling_policies_are_a_text_or_a_mapping() {
         [("services.c.deploy.update_config.x-canary", false), ("services.d.x-autoscale", true)]
     );
 }
+
+#[test]
+fn a_near_miss_names_what_was_meant() {
+    for (service, volume, advice, is_error) in [
+        ("x-schedule: {cron: '@daily', timezone: UTC}", "", "did you mean \"time_zone\"?", true),
+        ("x-cron: '@daily'", "", "the key is x-schedule", false),
+        ("", "x-backup: {to: /b, secret: s, kep: 7d}", "did you mean \"keep\"?", true),
+        ("", "driver_opts: {size: 1g, copies: 1}", "add driver: cluster", true),
+    ] {
+        let stack = translate(&format!(
+            "services: {{a: {{image: a, volumes: ['data:/d'], {service}}}}}\nvolumes: {{data: {{{volume}}}}}\nsecrets: {{s: {{external: true}}}}"
+        ));
+        let found: Vec<_> =
+            stack.findings.iter().map(|it| (it.to_string().contains(advice), it.is_error)).collect();
+        assert_eq!(found, [(true, is_error)], "{:?}", stack.findings);
+    }
+}
