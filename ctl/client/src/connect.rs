@@ -22,6 +22,7 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use self::tunnel::Peer;
 use crate::context::Context;
 use crate::error::{CommandError, Kind, Reason};
+use crate::input;
 use crate::platform;
 use crate::ssh::Destination;
 
@@ -204,7 +205,7 @@ async fn unix_channel(socket: &Path) -> Result<Channel, tonic::transport::Error>
 
 fn client_tls(context: &Context) -> Result<ClientTlsConfig, CommandError> {
     let read = |path: &Path| {
-        std::fs::read(path).map_err(|error| {
+        input::read(path, input::MAX_BYTES).map_err(|error| {
             CommandError::new(
                 Kind::Environment,
                 format!("cannot read {} of the context: {error}", path.display()),

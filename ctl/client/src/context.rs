@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{CommandError, Kind, Reason};
+use crate::input;
 use crate::platform;
 use crate::ssh::{self, Destination};
 
@@ -111,7 +112,7 @@ impl Config {
 
     /// Reads the file; a missing one is an empty one.
     pub fn load(path: &Path) -> Result<Self, CommandError> {
-        let bytes = match std::fs::read(path) {
+        let bytes = match input::read(path, input::MAX_BYTES) {
             Ok(bytes) => bytes,
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                 return Ok(Self::default());

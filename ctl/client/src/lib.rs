@@ -28,6 +28,7 @@ pub mod error;
 mod event;
 pub mod events;
 pub mod follow;
+pub mod input;
 pub mod platform;
 mod project;
 pub mod service;

@@ -1,9 +1,9 @@
 //! `ctl backup`: one destination and schedule for the cluster's state, images and volumes.
 
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ctl_client::input;
 use proto::v1::backups_client::BackupsClient;
 use proto::v1::{
     BackUpRequest, BackupPolicy, ChangeBackupPasswordRequest, FileValue, GetBackupPolicyRequest,
@@ -89,9 +89,7 @@ pub(super) async fn client(global: &Global) -> Result<BackupsClient, CommandErro
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, CommandError> {
-    let mut data = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(MAX_SECRET_BYTES).read_to_end(&mut data));
-    read.map(|_| data).map_err(|error| {
+    input::read(path, MAX_SECRET_BYTES).map_err(|error| {
         CommandError::new(Kind::Environment, format!("cannot read {}: {error}", path.display()))
     })
 }

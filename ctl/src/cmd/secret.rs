@@ -1,10 +1,10 @@
 //! `ctl secret` and `ctl config`: small files that the cluster keeps for its services. The two have the same verbs.
 
-use std::io::Read as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::builder::StyledStr;
+use ctl_client::input;
 use proto::v1::secrets_client::SecretsClient;
 use proto::v1::{
     CreateFileRequest, FileKind, FileValue, GetFileRequest, ListFilesRequest, RemoveFileRequest,
@@ -105,7 +105,7 @@ pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<Ex
     match command {
         Command::Create(Create { label, template_driver, name, file, refused }) => {
             refused.check()?;
-            let value = Some(read(&file)?);
+            let value = Some(read(kind, &file)?);
             let labels = label.into_iter().collect();
             let is_template = template_driver.is_some();
             let request = CreateFileRequest { kind: number, name, labels, value, is_template };
@@ -129,7 +129,7 @@ pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<Ex
                 let why = "nothing to update: give a file with the new value, or - for standard input";
                 return Err(CommandError::new(Kind::Usage, why));
             }
-            let value = file.map(|file| read(&file)).transpose()?;
+            let value = file.map(|file| read(kind, &file)).transpose()?;
             let labels_add = label_add.into_iter().collect();
             let labels_remove = label_rm;
             let request =
@@ -162,14 +162,27 @@ async fn inspect(client: &mut Client, kind: i32, asked: &str) -> Result<FileRow,
 }
 
 /// The value, byte by byte as it is.
-fn read(file: &PathBuf) -> Result<FileValue, CommandError> {
-    let mut data = Vec::new();
-    let read = match file.as_os_str() == "-" {
-        true => std::io::stdin().lock().read_to_end(&mut data).map(drop),
-        false => std::fs::read(file).map(|bytes| data = bytes),
-    };
-    read.map_err(|error| {
-        CommandError::new(Kind::Environment, format!("cannot read {}: {error}", file.display()))
+fn read(kind: FileKind, file: &Path) -> Result<FileValue, CommandError> {
+    // The controllers' limits.
+    let max_bytes = if kind == FileKind::Secret { 500 << 10 } else { 1000 << 10 };
+    let data = input::read_or_stdin(file, max_bytes).map_err(|error| {
+        let kind =
+            if error.kind() == std::io::ErrorKind::FileTooLarge { Kind::Invalid } else { Kind::Environment };
+        CommandError::new(kind, format!("cannot read {}: {error}", file.display()))
     })?;
     Ok(FileValue { data })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_huge_file_is_refused_with_the_limit_of_its_kind() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(3 << 30).unwrap();
+        for (kind, limit) in [(FileKind::Secret, "500 KiB"), (FileKind::Config, "1000 KiB")] {
+            assert!(read(kind, file.path()).unwrap_err().to_string().contains(limit));
+        }
+    }
 }

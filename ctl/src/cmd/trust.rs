@@ -1,12 +1,12 @@
 //! `ctl trust`: the rules that say which images may run in the cluster.
 
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use container_spec::trust::Rule;
+use ctl_client::input;
 use proto::v1::change_trust_policy_request::Change;
 use proto::v1::trust_rule::Action;
 use proto::v1::{self, TrustSigner};
@@ -157,10 +157,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
 
 fn read(path: &Path) -> Result<String, CommandError> {
     let failed = |error| CommandError::file(path, &error);
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)
-        .and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes))
-        .map_err(failed)?;
+    let bytes = input::read(path, MAX_FILE_BYTES).map_err(failed)?;
     match compose::decode(&bytes).map_err(failed)?.trim() {
         "" => Err(CommandError::new(Kind::Invalid, format!("{} is empty", path.display()))),
         text => Ok(text.to_owned()),

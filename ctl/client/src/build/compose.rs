@@ -8,6 +8,7 @@ use container_spec::notation;
 use super::request::{Dockerfile, Request, Secret};
 use super::solve::is_url;
 use crate::error::{CommandError, Kind};
+use crate::input;
 use crate::project::model::{Build, BuildSecret, Model, Ulimit};
 
 /// The IDs of the images that were just built, by service.
@@ -104,7 +105,8 @@ fn secret(usage: &BuildSecret, model: &Model) -> Result<(String, Secret), Comman
     let value = if let Some(value) = secret.and_then(|secret| secret.value.clone()) {
         value.into_bytes()
     } else if let Some(file) = secret.and_then(|secret| secret.file.as_ref()) {
-        std::fs::read(file).map_err(|error| CommandError::file(file, &error).of_kind(Kind::Usage))?
+        input::read(file, input::MAX_BUILD_SECRET_BYTES)
+            .map_err(|error| CommandError::file(file, &error).of_kind(Kind::Usage))?
     } else {
         return Err(invalid(format!(
             "{source}: a build needs a secret with `file`, or with an `environment` that is set"

@@ -11,6 +11,7 @@ use super::layout::Layout;
 use super::offers::{Destination, Offers, PendingTag};
 use super::request::{Dockerfile, Query, Request, Secret};
 use crate::error::{CommandError, Kind};
+use crate::input;
 use crate::platform;
 
 type Fields = HashMap<String, String>;
@@ -318,7 +319,8 @@ pub fn read_secret(text: &str) -> Result<(String, Secret)> {
         true => std::env::var_os(&name)
             .ok_or_else(|| usage("secret", text, &format!("{name} is not set")))?
             .into_encoded_bytes(),
-        false => std::fs::read(&name).map_err(|error| usage("secret", text, &format!("{name}: {error}")))?,
+        false => input::read(&name, input::MAX_BUILD_SECRET_BYTES)
+            .map_err(|error| usage("secret", text, &format!("{name}: {error}")))?,
     };
     Ok((id, Secret(value)))
 }

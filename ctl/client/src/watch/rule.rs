@@ -10,6 +10,7 @@ use dockerignore::Patterns;
 use proto::v1::ExecSpec;
 
 use crate::error::{CommandError, Kind};
+use crate::input;
 use crate::project::model::{Build, Hook, Service, WatchAction, WatchRule};
 
 /// Git's files, and what editors write beside the file that is edited.
@@ -97,7 +98,7 @@ impl Rule {
         };
         let ignore = Patterns::new(NOISE.map(str::to_owned).into_iter().chain(rule.ignore.clone()));
         let context = build.and_then(|build| build.context.as_ref()).map(PathBuf::from).and_then(|context| {
-            let text = std::fs::read_to_string(context.join(".dockerignore")).ok()?;
+            let text = input::read_text(context.join(".dockerignore")).ok()?;
             Some((context, Patterns::parse(&text).ok()?))
         });
         Ok(Self {

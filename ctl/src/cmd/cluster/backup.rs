@@ -5,6 +5,7 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use ctl_client::input;
 use proto::v1::BackupRequest;
 
 use crate::error::{CommandError, Kind};
@@ -32,7 +33,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
         let path = path.display().to_string();
         move |error: std::io::Error| CommandError::new(Kind::Environment, format!("{path}: {error}"))
     };
-    let passphrase = fs::read_to_string(&args.passphrase_file).map_err(failed(&args.passphrase_file))?;
+    let passphrase = input::read_text(&args.passphrase_file).map_err(failed(&args.passphrase_file))?;
     let passphrase = passphrase.trim_end_matches('\n').to_owned();
     let directory = args.file.is_dir().then_some(args.file.as_path());
     if args.keep.is_some() && directory.is_none() {

@@ -53,7 +53,10 @@ fn pack(context: &Context) -> Result<Vec<u8>, CommandError> {
     let mut files = Vec::new();
     if context.ssh()?.is_none() {
         for (name, path) in CERTIFICATES.into_iter().zip([&context.root, &context.cert, &context.key]) {
-            files.push((name, std::fs::read(path).map_err(|error| unreadable(path, &error))?));
+            files.push((
+                name,
+                ctl_client::input::read(path, MAX_ARCHIVE_BYTES).map_err(|error| unreadable(path, &error))?,
+            ));
         }
     }
     pack_files(&context.controllers, files)

@@ -72,7 +72,7 @@ impl Bundle {
 
 /// The request for a new certificate of a key that is there.
 pub(super) fn request_of(key: &Path) -> Result<Vec<u8>, CommandError> {
-    let text = std::fs::read_to_string(key).map_err(|error| broken("read", key, &error))?;
+    let text = ctl_client::input::read_text(key).map_err(|error| broken("read", key, &error))?;
     request(&KeyPair::from_pem(&text).map_err(|error| broken("read", key, &error))?)
 }
 

@@ -73,11 +73,8 @@ fn read(option: &str, confinement: &mut Confinement) -> Result<(), String> {
 /// The profile in a file, in one line.
 fn profile(file: &str) -> Result<String, String> {
     const MAX_PROFILE_BYTES: u64 = 4 << 20;
-    let size = std::fs::metadata(file).map_err(|error| format!("cannot read {file}: {error}"))?.len();
-    if size > MAX_PROFILE_BYTES {
-        return Err(format!("{file} has more than {MAX_PROFILE_BYTES} bytes"));
-    }
-    let text = std::fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let text = ctl_client::input::read(file, MAX_PROFILE_BYTES)
+        .map_err(|error| format!("cannot read {file}: {error}"))?;
     let value: serde_json::Value =
         serde_json::from_slice(&text).map_err(|error| format!("{file} is not valid JSON: {error}"))?;
     Ok(value.to_string())
