@@ -275,7 +275,14 @@ impl World for Containers {
         let image: Reference = config.image.parse().map_err(|error| describe(&error))?;
         let nodes = self.neighbours.of(&task.service_id);
         let fetching = async {
-            for files in archive::images(&task) {
+            // Under trust rules the controller adds a digest, which the node's own tag may not have.
+            let mounted =
+                config.mounts.iter().filter(|mount| mount.kind == container_spec::mount::Kind::Image);
+            let pinned: Vec<Reference> = mounted
+                .filter(|mount| mount.source.contains('@'))
+                .flat_map(|mount| mount.source.parse())
+                .collect();
+            for files in archive::images(&task).into_iter().chain(pinned) {
                 self.fetcher.ensure_for_task(&files, None, &nodes, "").await?;
             }
             self.fetcher.ensure_for_task(&image, task.auth.as_ref(), &nodes, &task.image_grant).await

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use container_spec::image::with_digest;
+use container_spec::mount::Kind;
+use container_spec::task::TaskOptions;
 use controller_api::error::ApiError;
 use controller_ca::node_client::Destination;
 use controller_core::image::distribution;
@@ -121,12 +123,40 @@ pub async fn source(context: &Context, asked: Asked<'_>) -> Result<(ImageSource,
             Ok(None) | Err(_) => {}
         }
     }
+    if lookup != Lookup::Never {
+        Box::pin(pin_mounts(context, wanted, before)).await;
+    }
     // A change of scale does not wait for a registry.
     if needs_lookup || same.is_none_or(|before| before.spec.options != wanted.options) {
         let image = with_digest(image, digest.as_deref().or(known));
         warnings.extend(crate::trust::admit(context, wanted, &image, auth, before).await?);
     }
     Ok((ImageSource { digest, login }, warnings))
+}
+
+/// Adds the digest to mounted images that the trust rules refuse without one. Those rules judge the result.
+async fn pin_mounts(context: &Context, wanted: &mut ServiceSpec, before: Option<&Service>) {
+    let state = context.store.state();
+    let policy = state.trust_policy();
+    let needs_digest = |image: &String| {
+        let mut rules = policy.rule_for(image).into_iter().chain(policy.local_rule());
+        !image.contains('@')
+            && rules.any(|rule| !rule.warn && !rule.accepts(&[]))
+            && !before.is_some_and(|before| before.spec.options.mounted_images().any(|had| had == image))
+    };
+    if !wanted.options.mounted_images().any(needs_digest) {
+        return;
+    }
+    let mut options = TaskOptions::clone(&wanted.options);
+    let mut asked = wanted.clone();
+    for mount in
+        options.mounts.iter_mut().filter(|mount| mount.kind == Kind::Image && needs_digest(&mount.source))
+    {
+        asked.container.image.clone_from(&mount.source);
+        let Ok(Some(found)) = resolve(context, &asked, None, "").await else { break };
+        mount.source = with_digest(&mount.source, Some(&found.digest));
+    }
+    wanted.options = options.into();
 }
 
 fn unresolved(image: &str, reason: &str, known: Option<&str>) -> String {

@@ -97,6 +97,23 @@ fn a_rule_fails_the_plan_stops_nothing_and_needs_no_registry_for_a_rollback() {
 }
 
 #[test]
+fn an_allowed_image_is_mounted_by_its_tag() {
+    with_cluster(1, |shell, _| {
+        shell.run("image v1 $UP/data:1; image v2 $UP/other:1; ctl trust deny '*'");
+        shell.run("ctl trust allow $UP/busybox; ctl trust allow $UP/data");
+        let create = |image: &str| {
+            format!(
+                "ctl service create --name web --stop-signal KILL --mount type=image,source={image},target=/m $UP/busybox:1"
+            )
+        };
+        shell.fails(&create("$UP/other:1"), "violates the trust rule for *");
+        shell.run(&create("$UP/data:1"));
+        shell.says("ctl exec web.1 cat /m/version", "v1");
+        shell.says("ctl service inspect web", "data:1@sha256:");
+    });
+}
+
+#[test]
 fn on_a_lone_agent_load_and_tag_are_no_way_around_its_rules() {
     let lan = Lan::new();
     let dir = crate::scratch();
