@@ -104,3 +104,19 @@ fn an_anonymous_volume_that_a_service_has_left_no_longer_holds_it() {
         assert!(!app.ctl("service explain app_db").contains("app_db.1.data"));
     });
 }
+
+#[test]
+fn a_refused_service_adopts_no_volume() {
+    crate::app::on_nodes(1, |app| {
+        app.on_volume("n0", "data", "touch file");
+        app.ctl("service create --name taken --replicas 0 busybox");
+        let rest = "--init --mount source=data,target=/data,volume-driver=cluster busybox sleep 999";
+        app.refused(&format!("service create --name taken {rest}"), "taken");
+        assert_eq!(app.ctl("events --cluster --since 1h --filter type=volume --output json"), "");
+        app.ctl(&format!("service create --name free {rest}"));
+        assert_eq!(app.sh("free.1", "ls /data"), "file");
+        assert!(
+            app.ctl("events --cluster --since 1h --filter type=volume").contains("became a cluster volume")
+        );
+    });
+}

@@ -5,7 +5,7 @@ use controller_api::{access, convert, find, redact};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::telemetry::current_traceparent;
-use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
+use controller_core::{Command, Event, Service, ServiceId, ServiceSpec, State, has_worked, routes};
 use controller_registry::resolve::{self, Lookup};
 use controller_routes::check;
 use controller_volumes::api::data;
@@ -32,7 +32,6 @@ pub async fn create(
     check_namespaces(&spec, None)?;
     data::check_agents(&state, &spec)?;
     check::check(&context.ca, &state, &state, &spec)?;
-    data::locate(&context.volumes, &state, &spec).await?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
     let asked = resolve::Asked { service: id, wanted: &mut spec, before: None, auth: request.auth, lookup };
@@ -42,7 +41,7 @@ pub async fn create(
     warnings.extend(start_first_warning(&state, &spec));
     warnings.extend(check::label_warning(&state, &spec));
     let command = Command::CreateService { id, spec, source, trace: current_traceparent(), at: clock() };
-    context.store.propose_as(caller, command).await?;
+    propose(context, caller, command).await?;
     Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings })
 }
 
@@ -65,7 +64,6 @@ pub async fn update(
     let ignored = if request.version == before.version { check_replicas(&before.spec, &spec)? } else { None };
     data::check_agents(&state, &spec)?;
     check::check(&context.ca, &state, &state, &spec)?;
-    data::locate(&context.volumes, &state, &spec).await?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
         (true, _) => (request.auth, Lookup::Never),
         (false, true) => (request.auth, Lookup::Again),
@@ -83,8 +81,24 @@ pub async fn update(
     let version = request.version;
     let trace = current_traceparent();
     let command = Command::UpdateService { id, version, spec, source, trace, at: clock() };
-    context.store.propose_as(caller, command).await?;
+    propose(context, caller, command).await?;
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })
+}
+
+/// Proposes a new or changed service. Locating its data records volumes for good, so the command is tried on a copy first.
+async fn propose(context: &Context, caller: &Caller, command: Command) -> Result<(), ApiError> {
+    if let Command::CreateService { spec, .. } | Command::UpdateService { spec, .. } = &command {
+        let state = context.store.state();
+        let trial =
+            Command::By { user: caller.id().to_owned(), command: Box::new(command.clone()), at: clock() };
+        let events = controller_core::apply(&mut state.clone(), &trial);
+        // A refused command is proposed all the same, for the audit log.
+        if !events.iter().any(|event| matches!(event, Event::Refused(_))) {
+            data::locate(&context.volumes, &state, spec).await?;
+        }
+    }
+    context.store.propose_as(caller, command).await?;
+    Ok(())
 }
 
 /// Only a deploy puts services that share namespaces on one node.
