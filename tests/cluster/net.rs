@@ -16,3 +16,4 @@ mod oracle;
 mod readdressed;
 mod rolling;
 mod streams;
+mod teams;

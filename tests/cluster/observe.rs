@@ -5,6 +5,7 @@ mod dashboard;
 mod events;
 mod fixture;
 mod logs;
+mod mail;
 mod prometheus;
 mod status;
 mod support;

@@ -22,6 +22,7 @@
 //! | `watcher` | notices when somebody flushes it |
 //! | `tunnel` | encrypted ways to other nodes |
 //! | `overlay` | the cluster's networks |
+//! | `teams` | whose tasks are kept from others on the ingress network |
 //! | `uplink` | the default route, and how large packets may be |
 //! | `floating` | addresses that move between hosts |
 //!
@@ -89,6 +90,7 @@ pub mod spec;
 mod subnet;
 mod sweep;
 mod sysctl;
+pub mod teams;
 pub mod tunnel;
 mod uplink;
 mod vxlan;

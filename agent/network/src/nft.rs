@@ -42,6 +42,7 @@ pub(crate) mod set;
 mod socket;
 mod spoof;
 pub(crate) mod state;
+mod teams;
 mod track;
 mod turns;
 pub(crate) mod underlay;

@@ -15,6 +15,7 @@ use super::error::NetworkError;
 use super::nft::{BridgeRules, Filter, OverlayRules, Sender, UnderlayRules, stale};
 use super::port::{Held, HostPorts, PublishedPort, hold, merge};
 use crate::relay::Targets;
+use crate::teams::Teams;
 
 /// How interfaces of ours begin: bridges that people made, and the host ends of tasks.
 const OTHER_BRIDGES: &str = "rn-*";
@@ -150,6 +151,11 @@ impl Publisher {
         leading: &RangeInclusive<u16>,
     ) -> Result<(), NetworkError> {
         self.filter.set_nodes(nodes, hosts, leading)
+    }
+
+    /// Sets whom this host's tasks reach on the ingress network.
+    pub fn set_teams(&mut self, teams: &Teams) -> Result<(), NetworkError> {
+        self.filter.set_teams(teams)
     }
 
     /// Sets which hosts may send to the cluster's networks.

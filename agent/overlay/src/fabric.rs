@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_engine::dns::Directory;
+use agent_engine::network::teams::Teams;
 use agent_engine::network::tunnel::PrivateKey;
 use agent_engine::network::tunnel::process::Launcher;
 use agent_engine::network::{NetworkError, UnderlayRules};
@@ -90,6 +91,8 @@ struct State {
     file_room: usize,
     /// The numbers of the nodes to which no path works.
     unreachable: BTreeSet<u16>,
+    /// As the packet filter has them; `None`: not known.
+    teams: Option<Arc<Teams>>,
 }
 
 impl Fabric {
@@ -142,6 +145,7 @@ impl Fabric {
             own.clone_into(&mut state.own);
             state.draining = Draining::default();
             let before = std::mem::replace(&mut state.known, Known::new(message));
+            state.known.keep_tombstones(before.tombstones());
             self.inner.forget(&before, &state.known);
             self.inner.save(&mut state).await;
             self.inner.renew(&mut state).await;
@@ -224,7 +228,7 @@ impl Inner {
         let removed = std::mem::take(&mut touched.removed_networks);
         if touched.nodes || state.is_behind {
             self.renew(state).await;
-        } else if let Err(error) = self.change(&state.known, touched).await {
+        } else if let Err(error) = self.isolate(state).await.and(self.change(&state.known, touched).await) {
             self.retry_later(state, &error);
         }
         for ((network, service), names) in names {
@@ -272,6 +276,7 @@ impl Inner {
     }
 
     async fn make(&self, state: &mut State) -> Result<(), NetworkError> {
+        let isolated = self.isolate(state).await;
         let known = &state.known;
         if let Err(error) = self.engine.set_cluster_networks(known.specs()).await {
             warn!(error = describe(&error), "cannot save the cluster's networks");
@@ -294,7 +299,7 @@ impl Inner {
             filter.set_overlays(&rules)?;
             filter.set_nodes(&marks, &hosts, &leading)
         });
-        let filtered = filtered.await;
+        let filtered = filtered.await.and(isolated);
         let routed = self.engine.host_network().overlay().set(routes).await;
         let filtered =
             filtered.and(self.balance(state).await).and(self.set_asleep(state.known.asleep()).await);
@@ -305,6 +310,18 @@ impl Inner {
         let changed = routed?;
         info!(changed, "routes of the cluster's networks");
         filtered
+    }
+
+    /// Keeps the tasks of teams from those of others.
+    async fn isolate(&self, state: &mut State) -> Result<(), NetworkError> {
+        let teams = Arc::new(state.known.teams(&state.own));
+        if state.teams.take().as_ref() != Some(&teams) {
+            self.names.set_teams(Arc::clone(&teams));
+            let teams = Arc::clone(&teams);
+            self.engine.host_network().filter(move |filter| filter.set_teams(&teams)).await?;
+        }
+        state.teams = Some(teams);
+        Ok(())
     }
 
     /// Leads virtual addresses, published ports and routes to the nearest tasks.

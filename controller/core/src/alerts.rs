@@ -13,6 +13,7 @@ use std::{
 
 use crate::{
     command::Command,
+    generation,
     object::alert::{AlertChange, Alerting, Finding, Severity},
     state::State,
     time::Timestamp,
@@ -66,15 +67,19 @@ impl Timers {
             !firing.contains_key(key)
                 && uptime.saturating_sub(earlier.last_ended) < MEMORY_IN_DELAYS * alerting.delay()
         });
+        let records_stacks = state.records(generation::TEAMS);
         let mut present = BTreeSet::new();
         let mut fired = Vec::new();
         for finding in findings.iter().filter(|finding| finding.severity > Severity::Info) {
             let key = finding.key();
             let is_news = match firing.get(&key) {
-                Some(alert) => finding.severity > alert.finding.severity,
-                None => firing.len() + fired.len() < MAX_FIRING,
+                Some(alert) => supersedes(finding, &alert.finding, records_stacks),
+                None => {
+                    firing.len() + fired.len() < MAX_FIRING
+                        && (!finding.is_symptom || alerting.receivers.values().any(|one| one.covers(finding)))
+                }
             };
-            if present.insert(key.clone()) && is_news && !finding.is_symptom {
+            if present.insert(key.clone()) && is_news {
                 let since = previous.appeared.get(&key).copied().unwrap_or(uptime);
                 let lasted = uptime.saturating_sub(since);
                 if lasted >= alerting.delay() {
@@ -107,7 +112,18 @@ impl Timers {
             }
             self.vanished.insert(key, since);
         }
+        if !records_stacks {
+            fired.iter_mut().for_each(|finding| finding.stack.clear());
+        }
         let is_due = !(fired.is_empty() && resolved.is_empty()) && state.records_alerts();
         is_due.then_some(Command::ChangeAlerts { change: AlertChange::Update { fired, resolved }, at: now })
     }
+}
+
+/// Whether a finding concerns other receivers than it did when it fired.
+fn supersedes(finding: &Finding, fired: &Finding, records_stacks: bool) -> bool {
+    if finding.is_symptom != fired.is_symptom {
+        return fired.is_symptom;
+    }
+    finding.severity > fired.severity || records_stacks && finding.stack != fired.stack
 }

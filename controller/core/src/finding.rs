@@ -11,7 +11,7 @@ use crate::text::one_line;
 use crate::time::Timestamp;
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 31] = [
+pub const CHECKS: [&str; 34] = [
     "no-leader",
     "recovery",
     "many-nodes-down",
@@ -22,6 +22,8 @@ pub const CHECKS: [&str; 31] = [
     "node-setup",
     "volume-lost",
     "disk",
+    "node-memory",
+    "node-cpu",
     "deploy-failed",
     "out-of-memory",
     "crash-loop",
@@ -40,6 +42,7 @@ pub const CHECKS: [&str; 31] = [
     "no-backup",
     "image-copy",
     "follow",
+    "isolation",
     "encryption",
     "slow-network",
     "alert-delivery",
@@ -56,6 +59,10 @@ pub struct Observed {
     pub traffic: BTreeMap<String, Traffic>,
     /// How full volumes with a size are, in percent, by name.
     pub volume_percent: BTreeMap<String, f64>,
+    /// How much of each node's memory was in use over the last minute, in percent, by name.
+    pub memory_percent: BTreeMap<String, f64>,
+    /// The mean of each node's busy cores over the last 15 minutes, by name.
+    pub busy_cores: BTreeMap<String, f64>,
     /// See [`crate::steering::Steering::problems`].
     pub autoscale_problems: BTreeMap<ServiceId, String>,
     /// Why services cannot follow their tags.

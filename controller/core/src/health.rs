@@ -33,11 +33,32 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
         });
     }
     let mut findings = report.findings;
+    for finding in findings.iter_mut().filter(|finding| finding.stack.is_empty()) {
+        stack_of(state, &finding.object_type, &finding.object)
+            .unwrap_or_default()
+            .clone_into(&mut finding.stack);
+    }
     findings.sort_by_cached_key(|finding| {
         let rank = CHECKS.iter().position(|check| *check == finding.check);
         (Reverse(finding.severity), rank, finding.object.clone())
     });
     findings
+}
+
+/// The stack of an object that findings and events name. A route that several stacks share has none.
+pub(crate) fn stack_of<'a>(state: &'a State, object_type: &str, name: &'a str) -> Option<&'a str> {
+    match object_type {
+        "stack" => Some(name),
+        "service" => state.service_by_name(name)?.stack(),
+        "volume" => Some(crate::volume::cluster::owner::stack_of(state.known_volume(name)?)),
+        "route" => {
+            let routes = state.routes().filter(|(_, route)| route.host == name || route.address() == name);
+            let mut stacks = routes.map(|(service, _)| service.stack());
+            let first = stacks.next()?;
+            first.filter(|_| stacks.all(|other| other == first))
+        }
+        _ => None,
+    }
 }
 
 /// What follows from one node's own report.

@@ -25,9 +25,7 @@ use crate::spec::{
 use crate::state::State;
 
 pub use self::place::{Place, place, slot_volumes};
-
-/// Characters of the origin's name that fit into a DNS label beside the suffix.
-const MAX_ORIGIN_NAME: usize = 52;
+pub use crate::spec::container::one_off_name as name;
 
 /// What the caller sets for one run. Empty fields of the container keep the origin's values.
 #[derive(Clone, Debug, Default)]
@@ -55,12 +53,6 @@ pub(crate) fn of_stack<'a>(state: &'a State, stack: &'a str) -> impl Iterator<It
     state.services().map(AsRef::as_ref).filter(move |service| {
         is_one_off(&service.spec.container) && is_of_stack(&service.spec.container.labels, stack)
     })
-}
-
-/// The name of the job with this ID: `web-run-k2v7c0`.
-#[must_use]
-pub fn name(origin: &str, id: &ServiceId) -> String {
-    format!("{origin:.MAX_ORIGIN_NAME$}-run-{:.6}", id.as_str())
 }
 
 /// The job that runs one command with the settings of `origin`, without its ports, routes, aliases and health check.

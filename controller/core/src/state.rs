@@ -12,6 +12,7 @@ mod generic;
 mod index;
 mod query;
 mod stack;
+mod team;
 mod verify;
 mod volume;
 

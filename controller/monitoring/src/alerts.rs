@@ -4,6 +4,7 @@
 //! the leader dies between the two.
 
 mod endpoint;
+mod mail;
 mod message;
 
 use std::collections::BTreeMap;
@@ -144,6 +145,7 @@ pub(crate) async fn test(context: &Context, receiver: &Receiver) -> Result<(), S
 
 async fn send(context: &Context, receiver: &Receiver, alerts: &[&Alert]) -> Result<(), SendError> {
     let endpoint = Endpoint::open(&context.ca, receiver).ok_or(SendError::Sealed)?;
-    let message = message::of(receiver.kind, &endpoint.template, context.ca.cluster_id(), alerts, clock());
+    let origin = message::Origin::of(&context.store.state(), context.ca.cluster_id(), receiver);
+    let message = message::of(receiver.kind, &endpoint.template, &origin, alerts, clock());
     endpoint.send(message.map_err(SendError::Template)?).await
 }

@@ -35,6 +35,10 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
         let figures = usage.figures?;
         Some((usage.name, (100.0 * figures.disk_bytes? / figures.disk_limit_bytes?.max(1.0)).min(100.0)))
     });
+    let memory = context.usage.recent(v1::UsageKind::Node, WINDOW).into_iter().filter_map(|usage| {
+        let figures = usage.figures?;
+        Some((usage.name, (100.0 * figures.memory_bytes? / figures.memory_limit_bytes?.max(1.0)).min(100.0)))
+    });
     let mut receiver_errors = context.receiver_errors.lock().clone();
     receiver_errors.retain(|name, _| state.alerting().receivers.contains_key(name));
     let mut observed = Observed {
@@ -42,7 +46,8 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
         unreachable_controllers: silent.map(|member| member.id).collect(),
         traffic: traffic.collect(),
         volume_percent: volumes.collect(),
-
+        memory_percent: memory.collect(),
+        busy_cores: context.usage.busy_cores(),
         receiver_errors,
         nodes: context.observations.all(),
         ..Observed::default()

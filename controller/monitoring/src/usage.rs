@@ -135,6 +135,11 @@ impl Usage {
         self.0.live.lock().recent(kind, window)
     }
 
+    /// The mean of each node's busy cores over fifteen minutes, by name.
+    pub(crate) fn busy_cores(&self) -> BTreeMap<String, f64> {
+        self.0.live.lock().busy_cores()
+    }
+
     /// The latest figures of each object of a kind. `service` selects among tasks.
     pub(crate) fn list(
         &self,

@@ -57,6 +57,7 @@ pub fn fabric_network(network: &Network) -> v1::FabricNetwork {
         internal: spec.internal,
         encrypted: spec.encrypted,
         mtu: spec.mtu,
+        is_ingress: spec.is_ingress(),
         labels: spec.labels.clone().into_iter().collect(),
     }
 }
@@ -78,6 +79,8 @@ fn service(service: &FabricService) -> v1::FabricService {
         ports: ports(&service.ports),
         compose_name: service.compose_name.clone(),
         may_sleep: service.may_sleep,
+        is_team: service.is_team,
+        group: service.group.clone(),
     }
 }
 

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::receiver::ReceiverRow;
-use crate::error::CommandError;
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format, Row, time};
 
@@ -45,6 +45,9 @@ pub enum Command {
         /// Only the service, node or other object with this name, which may end with * [default: all]
         #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         object: Option<String>,
+        /// Only the alerts about this stack, and its services, volumes and routes [default: all]
+        #[arg(long, value_name = "STACK", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        stack: Option<String>,
         /// How long the silence lasts, such as 2h or 7d
         #[arg(long = "for", value_name = "DURATION", value_parser = seconds)]
         seconds: u32,
@@ -75,18 +78,19 @@ struct SilenceRow {
     until_ms: u64,
     comment: String,
     user: String,
+    stack: String,
 }
 
 impl From<v1::Silence> for SilenceRow {
     fn from(silence: v1::Silence) -> Self {
-        let v1::Silence { id, check, object, until_ms, comment, user } = silence;
-        Self { id, check, object, until_ms, comment, user }
+        let v1::Silence { id, check, object, until_ms, comment, user, stack } = silence;
+        Self { id, check, object, until_ms, comment, user, stack }
     }
 }
 
 impl Row for SilenceRow {
     fn headings() -> Vec<&'static str> {
-        vec!["SILENCE", "CHECK", "OBJECT", "UNTIL", "USER", "COMMENT"]
+        vec!["SILENCE", "CHECK", "OBJECT", "STACK", "UNTIL", "USER", "COMMENT"]
     }
     fn cells(&self) -> Vec<String> {
         let or_all = |text: &str| if text.is_empty() { "*" } else { text }.to_owned();
@@ -95,6 +99,7 @@ impl Row for SilenceRow {
             self.id.to_string(),
             or_all(&self.check),
             or_all(&self.object),
+            or_all(&self.stack),
             until,
             self.user.clone(),
             self.comment.clone(),
@@ -117,10 +122,14 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             let text = format!("alerts are sent once a problem has lasted {seconds}s");
             output::result(format, &text, &json!({ "delay_seconds": seconds }));
         }
-        Command::Silence { check, object, seconds, comment } => {
+        Command::Silence { check, object, stack, seconds, comment } => {
+            if stack.is_some() {
+                require_stacks(&mut client).await?;
+            }
             let request = v1::CreateSilenceRequest {
                 check: check.unwrap_or_default(),
                 object: object.unwrap_or_default(),
+                stack: stack.unwrap_or_default(),
                 duration_seconds: seconds.into(),
                 comment: comment.unwrap_or_default(),
             };
@@ -133,6 +142,15 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// An older controller would ignore the stack, and send or silence all alerts.
+async fn require_stacks(client: &mut Client) -> Result<(), CommandError> {
+    if client.list_alerts(v1::ListAlertsRequest {}).await?.into_inner().supports_stacks {
+        return Ok(());
+    }
+    Err(CommandError::new(Kind::Invalid, "the controllers are too old for --stack and --cluster-name")
+        .hint("upgrade them first; `ctl controller ls` shows their versions"))
 }
 
 fn list(format: Format, listed: ListAlertsResponse) {

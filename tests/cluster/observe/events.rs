@@ -116,7 +116,7 @@ fn the_night_can_be_read_in_the_morning() {
     let down = wait::until("the node is down", SOON, || {
         past(&group, "--filter node=n0 --filter event=down --tail 1").pop().ok_or_else(String::new)
     });
-    assert_eq!(fields(&down, "severity cause"), "critical no heartbeat for 6 s");
+    assert_eq!(fields(&down, "severity cause"), "critical it sends no heartbeat");
     assert!(std::fs::read_to_string(group.log(0)).unwrap().contains("node n0 is down"));
     assert_eq!(past(&group, "--filter type=user").len(), 1);
     let text = as_ops("events --cluster --since 1h");

@@ -70,6 +70,12 @@ fn status_names_what_is_wrong_and_a_command_that_runs() {
         let said = programs::said(&output);
         assert!(output.status.success() || said.contains("password/below"), "{command}: {said}");
     }
+    dev.ctl(&words("service update --detach --label-add com.docker.stack.namespace=shop greedy"));
+    wait::until("the advice for a stack is to change its file", SOON, || {
+        let all: Vec<String> = findings().iter().map(|one| fields(one, "check command")).collect();
+        let is_advised = all.iter().any(|one| one.starts_with("out-of-memory ctl deploy  # after raising"));
+        if is_advised { Ok(()) } else { Err(format!("{all:#?}")) }
+    });
     dev.ctl(&words("service rm web loop greedy job nowhere"));
     dev.ctl(&words("volume rm --force data"));
     assert_eq!(findings(), [""; 0]);

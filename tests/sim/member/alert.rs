@@ -20,6 +20,8 @@ pub(crate) fn settings(at: Timestamp) -> [Command; 2] {
         endpoint: Sealed("".into()),
         min_severity: Severity::Warning,
         interval_seconds: 0,
+        stacks: Vec::new(),
+        cluster_name: String::new(),
     };
     [AlertChange::SetDelay(2), AlertChange::SetReceiver(receiver)]
         .map(|change| Command::ChangeAlerts { change, at })

@@ -11,6 +11,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use super::records::{Owner, Records};
+use crate::teams::Teams;
 
 /// A network as the server sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -62,6 +63,7 @@ struct Tables {
     /// Containers by address.
     askers: HashMap<IpAddr, String>,
     containers: HashMap<String, Container>,
+    teams: Arc<Teams>,
 }
 
 #[derive(Debug, Default)]
@@ -189,14 +191,23 @@ impl Directory {
         tables.networks.entry(network.to_owned()).or_default().set(Owner::Service(owner.into()), names);
     }
 
+    /// Sets who resolves whom on the ingress network.
+    pub fn set_teams(&self, teams: Arc<Teams>) {
+        self.write().teams = teams;
+    }
+
     /// What who has the address `source` is told.
     pub(super) fn find(&self, source: IpAddr, subject: Subject<'_>) -> Found {
         let tables = self.read();
+        let find_on = |network: &String, subject: Subject<'_>| {
+            let teams = (*network == tables.teams.network).then_some(&*tables.teams);
+            tables.networks.get(network)?.find(subject, source, teams)
+        };
         let Some(owner) = tables.askers.get(&source) else {
             // The host itself asks from the very address that it asks.
-            return match tables.networks.values().find(|records| records.is_gateway(source)) {
-                Some(records) => {
-                    records.find(subject).unwrap_or(Found::Elsewhere(match records.is_internal() {
+            return match tables.networks.iter().find(|(_, records)| records.is_gateway(source)) {
+                Some((network, records)) => {
+                    find_on(network, subject).unwrap_or(Found::Elsewhere(match records.is_internal() {
                         true => Servers::Nobody,
                         false => Servers::Host,
                     }))
@@ -207,11 +218,22 @@ impl Directory {
         let Some(container) = tables.containers.get(owner) else { return Found::Stranger };
         let subject = container.meant(subject);
         let networks = || container.networks.iter().filter_map(|(name, _)| tables.networks.get(name));
-        if let Some(found) = networks().find_map(|records| records.find(subject)) {
+        let find = |subject: Subject<'_>| {
+            container.networks.iter().find_map(|(network, _)| find_on(network, subject))
+        };
+        if let Some(found) = find(subject) {
             return found;
         }
+        // This host reaches every container, and must not carry a team's questions to those of others.
+        let is_team = tables.teams.at(source).is_some_and(|service| service.is_team);
+        let is_foreign = |address: IpAddr| {
+            tables.networks.values().any(|records| records.has(address))
+                && find(Subject::Address(address)).is_none()
+        };
+        let allowed =
+            container.resolvers.iter().filter(|resolver| !(is_team && is_foreign(resolver.to_canonical())));
         // This host asks for the container, and only containers reach a virtual IP.
-        let reachable = container.resolvers.iter().flat_map(|resolver| {
+        let reachable = allowed.flat_map(|resolver| {
             networks()
                 .find_map(|records| records.tasks_behind(*resolver))
                 .unwrap_or(std::slice::from_ref(resolver))

@@ -3,6 +3,7 @@
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use super::directory::{Found, Subject, Zone};
+use crate::teams::{self, Teams};
 
 /// Who gave a name. Ids of containers and of services are told apart by their kind.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -104,11 +105,25 @@ impl Records {
         }
     }
 
-    /// What this network knows of it.
-    pub(super) fn find(&self, subject: Subject<'_>) -> Option<Found> {
+    /// What this network knows of it, and `teams` let the container at `source` learn.
+    pub(super) fn find(&self, subject: Subject<'_>, source: IpAddr, teams: Option<&Teams>) -> Option<Found> {
+        let is_visible = |owner: &Owner, name: &str, addresses: &[IpAddr]| {
+            let Some(teams) = teams else { return true };
+            let owner = match owner {
+                Owner::Service(id) => teams.services.get(&**id),
+                Owner::Container(_) => addresses.first().and_then(|address| teams.at(*address)),
+            };
+            teams::resolves(teams.at(source), owner, name)
+        };
         match subject {
             Subject::Name(name) => {
-                let entries = self.names.get(name).or_else(|| self.names.get(self.without_network(name)?))?;
+                let visible = |name: &str| {
+                    let all = self.names.get(name)?.iter();
+                    let entries: Vec<_> =
+                        all.filter(|(owner, addresses)| is_visible(owner, name, addresses)).collect();
+                    (!entries.is_empty()).then_some(entries)
+                };
+                let entries = visible(name).or_else(|| visible(self.without_network(name)?))?;
                 let addresses = entries.iter().flat_map(|(_, addresses)| addresses.iter().copied());
                 // A task of this host has its host name both as a container and from its service.
                 let mut seen = std::collections::HashSet::new();
@@ -117,13 +132,21 @@ impl Records {
                 ))
             }
             Subject::Address(address) => {
-                let holder = self.holders.get(&address)?.iter().min_by_key(|holder| holder.sharing)?;
+                let holders = self.holders.get(&address)?.iter();
+                let holder = holders
+                    .filter(|holder| is_visible(&holder.owner, &holder.name, &[address]))
+                    .min_by_key(|holder| holder.sharing)?;
                 Some(Found::Name(match self.zone.name.as_str() {
                     "" => holder.name.clone(),
                     network => format!("{}.{network}", holder.name),
                 }))
             }
         }
+    }
+
+    /// Whether a container or service has this address.
+    pub(super) fn has(&self, address: IpAddr) -> bool {
+        self.holders.contains_key(&address)
     }
 
     /// The addresses of a service's tasks, if this is its virtual IP.

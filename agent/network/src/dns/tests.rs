@@ -11,8 +11,9 @@ use hickory_proto::{
 use super::{
     Directory, Member, Zone,
     answer::{Transport, Verdict, judge},
-    directory::Servers,
+    directory::{Found, Servers, Subject},
 };
+use crate::teams::{GroupMember, Teams};
 
 mod hostile;
 mod serving;
@@ -226,4 +227,23 @@ fn what_is_no_question_is_refused_in_the_words_of_the_protocol() {
     message.metadata.op_code = OpCode::Notify;
     assert_eq!(code(&message), Some(ResponseCode::NotImp));
     assert_eq!(code(&question("web.", RecordType::A).into_response()), None, "answers are not answered");
+}
+
+#[test]
+fn a_team_neither_resolves_others_nor_has_the_host_ask_them() {
+    let directory = Directory::default();
+    directory.set_network("i", zone("ingress", "10.1.0.1"));
+    directory.join("i", member("d", "10.1.0.3", &["db"]));
+    directory.join("other", member("o", "10.2.0.3", &["dns"]));
+    let resolvers = ["10.1.0.3", "::ffff:10.2.0.3", "192.0.2.1"].map(ip).into();
+    directory.join("i", Member { resolvers, ..member("t", "10.1.0.2", &["db"]) });
+    let blog = GroupMember { name: "blog".into(), is_team: true, ..GroupMember::default() };
+    let services = [("s".to_owned(), blog)].into();
+    let local_tasks = [(ip("10.1.0.2"), "s".to_owned())].into();
+    directory.set_teams(Teams { network: "i".into(), services, local_tasks, ..Teams::default() }.into());
+    for own in ["10.1.0.2", "10.1.0.3"] {
+        assert_eq!(directory.find(ip(own), Subject::Name("db")), Found::Addresses(vec![ip(own)]));
+    }
+    let reverse = directory.find(ip("10.1.0.2"), Subject::Address(ip("10.1.0.3")));
+    assert_eq!(reverse, Found::Elsewhere(Servers::These([ip("192.0.2.1")].into())));
 }

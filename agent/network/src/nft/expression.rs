@@ -23,6 +23,7 @@ const META_MARK: u32 = 3;
 const META_FAMILY: u32 = 15;
 const META_PROTOCOL: u32 = 16;
 const TRACK_STATE: u32 = 0;
+const TRACK_DIRECTION: u32 = 1;
 const TRACK_STATUS: u32 = 2;
 const TRACK_MARK: u32 = 3;
 const STATUS_DESTINATION_TRANSLATED: u32 = 1 << 5;
@@ -203,6 +204,16 @@ impl Expressions {
 
     pub(super) fn tracked(self, state: Tracked) -> Self {
         self.track(TRACK_STATE).any_of(state as u32)
+    }
+
+    /// The packet goes to the side that opened its connection.
+    pub(super) fn in_reply(self) -> Self {
+        self.track(TRACK_DIRECTION).compare(Is::Equal, &[1])
+    }
+
+    /// The packet's mark and its source are in the set.
+    pub(super) fn mark_and_source_in(self, family: Family, set: Set) -> Self {
+        self.meta(META_MARK, REGISTER).address(Address::Source, family, REGISTER + 1).member(Is::Equal, set)
     }
 
     /// The transport protocol.
@@ -413,7 +424,8 @@ impl Expressions {
         self.add("immediate", &Attributes::default().number(1, register).nest(2, &data))
     }
 
-    fn set_mark(self) -> Self {
+    /// Marks the packet with what is on the registers.
+    pub(super) fn set_mark(self) -> Self {
         self.add("meta", &Attributes::default().number(2, META_MARK).number(3, REGISTER))
     }
 

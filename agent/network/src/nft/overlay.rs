@@ -65,6 +65,7 @@ use super::{
         Route, Tracked,
     },
     set::Set,
+    teams,
     underlay::{self, NODES, VXLAN, WIREGUARD},
 };
 
@@ -100,8 +101,10 @@ pub(super) fn write(batch: &mut Batch) {
         batch.add_chain(name, Some(hook));
         batch.flush_chain(name);
     }
-    batch.add_chain(underlay::CHAIN, None);
-    batch.flush_chain(underlay::CHAIN);
+    for name in [underlay::CHAIN, teams::CHAIN] {
+        batch.add_chain(name, None);
+        batch.flush_chain(name);
+    }
     let mut add = |chain, rule: Expressions| batch.add_rule(chain, &rule, None);
     let marked = |rule: Expressions| rule.connection_marked(NODE_MARK, MARK_MASK);
     add("spoofed", rule().interface(In, Equal, TASK).leads_back(Source, false).drop());
@@ -141,6 +144,7 @@ pub(super) fn write(batch: &mut Batch) {
     // The packet that carries this one must not follow its rule.
     add("unmarked", rule().interface(Out, Equal, VXLAN).marked(NODE_MARK, MARK_MASK).mark(0));
 
+    teams::write(&mut add, &rule().interface(In, Equal, TASK));
     forward(&mut add);
     masquerade(&mut add);
 }

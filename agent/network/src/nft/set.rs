@@ -83,6 +83,18 @@ sets! {
     /// Addresses on networks of the cluster whose packets are encrypted between nodes.
     Encrypted4 = "encrypted4", true, [IPV4], Data::Nothing;
     Encrypted6 = "encrypted6", true, [IPV6], Data::Nothing;
+    /// Addresses on the ingress network, while there are teams.
+    Shared4 = "shared4", true, [IPV4], Data::Nothing;
+    Shared6 = "shared6", true, [IPV6], Data::Nothing;
+    /// This host's containers that may reach all of those.
+    Unrestricted4 = "unrestricted4", false, [IPV4], Data::Nothing;
+    Unrestricted6 = "unrestricted6", false, [IPV6], Data::Nothing;
+    /// The group of a task's address, or of a virtual one.
+    Groups4 = "groups4", false, [IPV4], Data::Value(&[MARK]);
+    Groups6 = "groups6", false, [IPV6], Data::Value(&[MARK]);
+    /// Groups, each with this host's tasks in it.
+    Grouped4 = "grouped4", false, [MARK, IPV4], Data::Nothing;
+    Grouped6 = "grouped6", false, [MARK, IPV6], Data::Nothing;
     /// The mark of connections that came through another node, by its hardware address.
     Nodes = "nodes", false, [HARDWARE], Data::Value(&[MARK]);
     /// From which port to which one this node leads clients on to others, by protocol.

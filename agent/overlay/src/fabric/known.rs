@@ -3,6 +3,7 @@
 
 mod nodes;
 mod served;
+mod teams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
@@ -110,7 +111,9 @@ impl Known {
         touched.routes.networks.extend(message.removed_networks.iter().map(|id| (id.clone(), None)));
         take(&mut self.networks, message.networks, &message.removed_networks, |network| &network.id);
         self.take_tasks(message.tasks, &message.removed_tasks, &mut touched);
+        let tombstones = self.tombstones();
         take(&mut self.services, message.services, &message.removed_services, |service| &service.service_id);
+        self.keep_tombstones(tombstones);
         touched.removed_networks = message.removed_networks;
         for (id, before) in before {
             touched.add(&id, before, self.served(&id));

@@ -15,6 +15,7 @@ impl Command {
         match self {
             Self::By { command, .. } => command.generation(),
             Self::LockKeys { .. } | Self::ReplaceRoot { .. } | Self::RetireRoot { .. } => 1,
+            Self::ChangeAlerts { change, .. } if change.needs_teams() => generation::TEAMS,
             // The leader asks `State::records_alerts` instead.
             Self::ChangeAlerts { change: AlertChange::Update { .. } | AlertChange::Sent { .. }, .. } => 0,
             Self::ChangeAlerts {

@@ -113,6 +113,7 @@ pub(super) fn check(report: &mut Report<'_>) {
     let state = report.state;
     check_stacks(report);
     for service in state.services().filter(|service| !container::is_one_off(&service.spec.container)) {
+        check_isolation(report, service);
         let replicas = Replicas::of(state, service);
         if service.spec.mode.is_job() {
             check_job(report, service, &replicas);
@@ -129,6 +130,32 @@ pub(super) fn check(report: &mut Report<'_>) {
                 check_replicas(report, service, &replicas);
             }
         }
+    }
+}
+
+/// A team's task that nothing keeps from the tasks of others.
+fn check_isolation(report: &mut Report<'_>, service: &Service) {
+    let state = report.state;
+    if !state.is_team_service(service) {
+        return;
+    }
+    let name = &service.spec.name;
+    let ingress = state.index.ingress();
+    let running = state.tasks_of_service(&service.id).filter(|task| task.state == TaskState::Running);
+    let open = running.filter(|task| task.spec.options.joins_networks()).find_map(|task| {
+        let node = state.node(&task.node?)?;
+        if task.addresses.is_empty() {
+            let command = format!("ctl service update --network-add NETWORK {name}");
+            return Some((format!("it is on the default bridge of node {}", node.name), command));
+        }
+        let is_open = node.description.agent_generation < crate::generation::TEAMS
+            && task.addresses.iter().any(|held| Some(held.network) == ingress);
+        is_open
+            .then(|| (format!("the agent of node {} needs an upgrade", node.name), "ctl node ls".to_owned()))
+    });
+    if let Some((why, command)) = open {
+        let summary = format!("service {name} of a restricted user can reach the tasks of others: {why}");
+        report.add(Finding { summary, command, ..warning("isolation", "service", name) });
     }
 }
 
@@ -175,6 +202,11 @@ fn out_of_memory(service: &Service) -> Finding {
     let name = &service.spec.name;
     let command = match service.spec.container.limits.memory_bytes.div_ceil(1 << 20) {
         0 => format!("ctl stats {name}"),
+        // The next deploy would undo an update of the service.
+        mebibytes if service.stack().is_some() => format!(
+            "ctl deploy  # after raising the memory limit of {name} to {}m in its Compose file",
+            2 * mebibytes
+        ),
         mebibytes => format!("ctl service update --limit-memory {}m {name}", 2 * mebibytes),
     };
     Finding { command, ..warning("out-of-memory", "service", name) }

@@ -50,6 +50,7 @@ fn node_change(state: &State, old: &Node, new: &Node) -> Vec<Record> {
                 false => format!("is down, with {}", text::list(names.iter().map(String::as_str))),
             };
             records.push(record("down", &predicate).critical(&new.status_message));
+            records.extend(super::services::lost_tasks(state, new));
         }
         NodeStatus::Ready => records.push(record("ready", "is ready")),
         NodeStatus::Unknown => {}

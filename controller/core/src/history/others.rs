@@ -1,10 +1,12 @@
 //! The events of volumes, certificates, alerts, networks, secrets, configs, users and the cluster's settings.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Before, Record};
 use crate::command::Command;
 use crate::event::Event;
+use crate::object::STACK_LABEL;
 use crate::object::alert::{AlertChange, Alerting, Finding};
 use crate::object::cluster_volume::{ClusterVolume, Pending};
 use crate::object::routing::{Routing, RoutingChange};
@@ -36,7 +38,13 @@ pub(super) fn records(before: &Before, state: &State, command: &Command, changes
         }
     }
     match command {
-        Command::Routing(_) => records.extend(certificates(&before.routing, &state.routing)),
+        Command::Routing(_) => {
+            records.extend(certificates(&before.routing, &state.routing).into_iter().map(|record| {
+                let stack =
+                    crate::health::stack_of(state, "route", &record.name).unwrap_or_default().to_owned();
+                record.with("stack", &stack)
+            }))
+        }
         Command::ChangeAlerts { change, .. } => records.extend(alerts(&before.alerting, change)),
         _ => {}
     }
@@ -55,14 +63,18 @@ fn plain(before: &Before, state: &State, change: &Event) -> Option<Record> {
         (true, false) => Record::new(kind, name, "remove", "was removed"),
     };
     match change {
-        Event::NetworkCreated(id) => Some(record("network", &state.network(id)?.spec.name, false, true)),
-        Event::NetworkRemoved(id) => {
-            Some(record("network", &before.networks.get(id)?.spec.name, true, false))
+        Event::NetworkCreated(id) | Event::NetworkRemoved(id) => {
+            let spec = &state.network(id).or_else(|| before.networks.get(id))?.spec;
+            let is_new = matches!(change, Event::NetworkCreated(_));
+            Some(record("network", &spec.name, !is_new, is_new).with("stack", stack(&spec.labels)))
         }
         Event::FileCreated(id) | Event::FileUpdated(id) | Event::FileRemoved(id) => {
             let file = state.file(id).or_else(|| before.files.get(id))?;
             let kind = if file.kind == FileKind::Secret { "secret" } else { "config" };
-            Some(record(kind, &file.name, before.files.contains_key(id), state.file(id).is_some()))
+            Some(
+                record(kind, &file.name, before.files.contains_key(id), state.file(id).is_some())
+                    .with("stack", stack(&file.labels)),
+            )
         }
         Event::UserChanged(id) => {
             // New keys give a user a new id.
@@ -72,6 +84,10 @@ fn plain(before: &Before, state: &State, change: &Event) -> Option<Record> {
         Event::UserRemoved(id) => Some(record("user", &before.users.get(id)?.name, true, false)),
         _ => None,
     }
+}
+
+fn stack(labels: &BTreeMap<String, String>) -> &str {
+    labels.get(STACK_LABEL).map_or("", String::as_str)
 }
 
 fn setting(command: &Command) -> Option<&'static str> {
@@ -95,7 +111,9 @@ fn setting(command: &Command) -> Option<&'static str> {
 }
 
 fn volume(volume: &ClusterVolume, action: &'static str, predicate: &str) -> Record {
-    Record::new("volume", &volume.name, action, predicate).with("node", &volume.holder_name)
+    Record::new("volume", &volume.name, action, predicate)
+        .with("node", &volume.holder_name)
+        .with("stack", crate::volume::cluster::owner::stack_of(volume))
 }
 
 fn volume_change(state: &State, old: &ClusterVolume, new: &ClusterVolume) -> Vec<Record> {
@@ -164,6 +182,7 @@ fn alerts(old: &Alerting, change: &AlertChange) -> Vec<Record> {
         let key = ["service", "stack", "node", "volume"].into_iter().find(|key| *key == finding.object_type);
         Record::new("alert", &finding.check, action, &predicate)
             .with(key.unwrap_or("object"), &finding.object)
+            .with("stack", &finding.stack)
     };
     let fired = fired.iter().map(|finding| Record {
         severity: finding.severity,

@@ -1,12 +1,12 @@
 //! The events of stacks, services and tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Before, Record};
 use crate::command::Command;
 use crate::event::Event;
 use crate::ids::{ServiceId, TaskId};
-use crate::object::{STACK_LABEL, Service, StackState, StackStep, TaskSpec, TaskState, UpdateState};
+use crate::object::{Node, Service, StackState, StackStep, TaskSpec, TaskState, UpdateState};
 use crate::reconcile::restart;
 use crate::spec::container;
 use crate::state::State;
@@ -53,12 +53,12 @@ pub(super) fn records(before: &Before, state: &State, command: &Command, changes
 fn record(service: &Service, action: &'static str, predicate: &str) -> Record {
     let record = Record::new("service", &service.spec.name, action, predicate);
     with_spec(record, &service.template, service.spec_version)
+        .with("stack", service.stack().unwrap_or_default())
 }
 
 fn with_spec(record: Record, spec: &TaskSpec, revision: u64) -> Record {
     record
         .with("service", &spec.service_name)
-        .with("stack", spec.container.labels.get(STACK_LABEL).map_or("", String::as_str))
         .with("image", &spec.container.image)
         .with("revision", &revision.to_string())
 }
@@ -157,6 +157,21 @@ fn stack_step(state: &State, name: &str, step: &StackStep) -> Option<Record> {
     })
 }
 
+/// One event for each service that had tasks on a node that went down.
+pub(super) fn lost_tasks(state: &State, node: &Node) -> Vec<Record> {
+    let mut lost: BTreeMap<ServiceId, BTreeSet<String>> = BTreeMap::new();
+    for task in state.tasks_on_node(&node.id).filter(|task| task.holds_resources()) {
+        lost.entry(task.service).or_default().insert(task.name());
+    }
+    let cause = format!("node {} is down", node.name);
+    let event = |(id, tasks): (ServiceId, BTreeSet<String>)| {
+        let predicate =
+            format!("lost {} with node {}", text::list(tasks.iter().map(String::as_str)), node.name);
+        Some(record(state.service(&id)?, "lost", &predicate).with("node", &node.name).warning(&cause))
+    };
+    lost.into_iter().filter_map(event).collect()
+}
+
 /// The tasks whose end this command is the first to report.
 pub(super) fn ending_tasks(state: &State, command: &Command) -> Vec<TaskId> {
     let Command::ReportTasks { reports, .. } = command else { return Vec::new() };
@@ -186,5 +201,5 @@ pub(super) fn task_end(state: &State, id: &TaskId) -> Option<Record> {
     };
     let exit_code = task.exit_code.map(|code| code.to_string()).unwrap_or_default();
     let record = record.with("task", id.as_str()).with("node", node).with("exit_code", &exit_code);
-    Some(with_spec(record, &task.spec, task.spec_version))
+    Some(with_spec(record, &task.spec, task.spec_version).with("stack", service.stack().unwrap_or_default()))
 }

@@ -9,6 +9,9 @@ use crate::text;
 
 const DISK_WARNING_PERCENT: u8 = 85;
 const DISK_CRITICAL_PERCENT: u8 = 95;
+const MEMORY_WARNING_PERCENT: f64 = 90.0;
+const MEMORY_CRITICAL_PERCENT: f64 = 97.0;
+const CPU_WARNING_PERCENT: f64 = 90.0;
 
 pub(crate) fn check(report: &mut Report<'_>) {
     let state = report.state;
@@ -34,7 +37,10 @@ pub(crate) fn check(report: &mut Report<'_>) {
     for node in state.nodes() {
         match node.status {
             NodeStatus::Down => add_down(report, node),
-            NodeStatus::Ready => check_disk(report, node),
+            NodeStatus::Ready => {
+                check_disk(report, node);
+                check_load(report, node);
+            }
             NodeStatus::Unknown => {}
         }
     }
@@ -108,4 +114,30 @@ fn check_disk(report: &mut Report<'_>, node: &Node) {
         command: format!("ctl system df --node {name}"),
         ..warning("disk", "node", name)
     });
+}
+
+fn check_load(report: &mut Report<'_>, node: &Node) {
+    let name = &node.name;
+    let finding = |check, summary| Finding {
+        summary,
+        command: format!("ctl stats --node {name}"),
+        ..warning(check, "node", name)
+    };
+    if let Some(&percent) = report.observed.memory_percent.get(name)
+        && percent >= MEMORY_WARNING_PERCENT
+    {
+        report.add(Finding {
+            severity: critical_if(percent >= MEMORY_CRITICAL_PERCENT),
+            ..finding("node-memory", format!("node {name} uses {percent:.0} % of its memory"))
+        });
+    }
+    let cores = node.description.capacity.nano_cpus as f64 / 1e9;
+    let busy = report.observed.busy_cores.get(name).filter(|_| cores > 0.0);
+    let percent = busy.map_or(0.0, |busy| (100.0 * busy / cores).min(100.0));
+    if percent >= CPU_WARNING_PERCENT {
+        report.add(finding(
+            "node-cpu",
+            format!("node {name} used {percent:.0} % of its CPU in the last 15 minutes"),
+        ));
+    }
 }

@@ -51,6 +51,10 @@ pub struct FabricService {
     pub compose_name: String,
     /// See [`crate::ServiceSpec::may_sleep`].
     pub may_sleep: bool,
+    /// See [`State::is_team_service`].
+    pub is_team: bool,
+    /// What the services that a team's tasks reach on the ingress network have in common with theirs.
+    pub group: String,
 }
 
 /// A task that lives, or a plain container.
@@ -158,7 +162,11 @@ impl FabricChanges {
                     .extend(old.tasks_on_node(&id).chain(new.tasks_on_node(&id)).map(|task| task.id));
             }
         }
-        for id in touched.services.into_iter().filter(|id| !is_same(old.service(id), new.service(id))) {
+        touched.services.retain(|id| !is_same(old.service(id), new.service(id)));
+        if !old.has_same_teams(new) {
+            touched.services.extend(new.services.keys());
+        }
+        for id in touched.services {
             let versions = [old, new].map(|state| fabric_service(state, &id));
             if versions[0] != versions[1] {
                 for place in versions.into_iter().flatten().flat_map(|(_, places)| places) {
@@ -340,6 +348,8 @@ fn fabric_service(state: &State, id: &ServiceId) -> Option<(FabricService, BTree
             ports,
             compose_name,
             may_sleep: spec.may_sleep(),
+            is_team: state.is_team_service(service),
+            group: service.group(),
         },
         places,
     ))

@@ -47,13 +47,16 @@ pub struct Finding {
     pub object_type: String,
     /// The object's name.
     pub object: String,
+    /// The stack that the object belongs to; empty: none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stack: String,
     /// One line that makes sense alone.
     pub summary: String,
     /// The command that helps.
     pub command: String,
     /// When it began, if that is known.
     pub since: Option<Timestamp>,
-    /// It follows from a node that is down, and gets no alert beside that node's.
+    /// It follows from a node that is down, and is sent only to receivers of stacks, who do not get that node's alert.
     pub is_symptom: bool,
 }
 
@@ -95,14 +98,23 @@ pub enum ReceiverKind {
     Ntfy,
     /// Prometheus' Alertmanager.
     Alertmanager,
+    /// An SMTP server.
+    Mail,
     /// No alerts, but a request at each interval: its absence is the message.
     Heartbeat,
 }
 
 impl ReceiverKind {
     /// All of them.
-    pub const ALL: [Self; 6] =
-        [Self::Webhook, Self::Slack, Self::Discord, Self::Ntfy, Self::Alertmanager, Self::Heartbeat];
+    pub const ALL: [Self; 7] = [
+        Self::Webhook,
+        Self::Slack,
+        Self::Discord,
+        Self::Ntfy,
+        Self::Alertmanager,
+        Self::Mail,
+        Self::Heartbeat,
+    ];
 
     /// As people write it.
     #[must_use]
@@ -113,6 +125,7 @@ impl ReceiverKind {
             Self::Discord => "discord",
             Self::Ntfy => "ntfy",
             Self::Alertmanager => "alertmanager",
+            Self::Mail => "mail",
             Self::Heartbeat => "heartbeat",
         }
     }
@@ -127,12 +140,32 @@ pub struct Receiver {
     pub kind: ReceiverKind,
     /// The only part of its URL that is shown.
     pub host: String,
-    /// Its URL, headers and template.
+    /// Its URL, headers, template and mail settings.
     pub endpoint: Sealed,
     /// It gets no alerts below this.
     pub min_severity: Severity,
     /// Between two requests to a heartbeat.
     pub interval_seconds: u32,
+    /// It gets only the alerts of these stacks: names, or their beginnings with a `*`. Empty: all alerts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stacks: Vec<String>,
+    /// What its messages call the cluster; may be empty.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub cluster_name: String,
+}
+
+impl Receiver {
+    /// Whether a finding is about something that it is for.
+    pub(crate) fn covers(&self, finding: &Finding) -> bool {
+        if self.stacks.is_empty() {
+            return !finding.is_symptom;
+        }
+        !finding.stack.is_empty() && self.stacks.iter().any(|pattern| fits(pattern, &finding.stack))
+    }
+}
+
+fn fits(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
 }
 
 /// Keeps matching alerts from being sent, for a time.
@@ -143,6 +176,9 @@ pub struct Silence {
     pub check: String,
     /// A name, or its beginning with a `*`; empty: all objects.
     pub object: String,
+    /// The name of the stack to whose objects it is limited; empty: no such limit.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stack: String,
     /// When it ends.
     pub until: Timestamp,
     /// Why.
@@ -153,11 +189,9 @@ pub struct Silence {
 
 impl Silence {
     fn matches(&self, finding: &Finding) -> bool {
-        let is_object = match self.object.strip_suffix('*') {
-            Some(prefix) => finding.object.starts_with(prefix),
-            None => self.object.is_empty() || self.object == finding.object,
-        };
-        is_object && (self.check.is_empty() || self.check == finding.check)
+        (self.object.is_empty() || fits(&self.object, &finding.object))
+            && (self.stack.is_empty() || self.stack == finding.stack)
+            && (self.check.is_empty() || self.check == finding.check)
     }
 }
 
@@ -202,6 +236,7 @@ impl Alerting {
     pub fn concerns(&self, receiver: &Receiver, finding: &Finding, now: Timestamp) -> bool {
         receiver.kind != ReceiverKind::Heartbeat
             && finding.severity >= receiver.min_severity
+            && receiver.covers(finding)
             && !self.is_silenced(finding, now)
     }
 
@@ -249,6 +284,19 @@ pub enum AlertChange {
 }
 
 impl AlertChange {
+    /// Whether a user's change needs [`crate::generation::TEAMS`].
+    pub(crate) fn needs_teams(&self) -> bool {
+        match self {
+            Self::SetReceiver(receiver) => {
+                receiver.kind == ReceiverKind::Mail
+                    || !receiver.stacks.is_empty()
+                    || !receiver.cluster_name.is_empty()
+            }
+            Self::Silence(silence) => !silence.stack.is_empty(),
+            _ => false,
+        }
+    }
+
     /// Records that a receiver was told of these alerts, as they are.
     #[must_use]
     pub fn sent(receiver: &Receiver, alerts: &[&Alert]) -> Self {

@@ -14,6 +14,9 @@ use crate::time::Timestamp;
 /// After this long down, what ran on a node counts as gone.
 pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
 
+/// It is stored, and shown for as long as the node is down, so it names no duration.
+const SILENT: &str = "it sends no heartbeat";
+
 /// What follows from the leases: `ended` nodes have not been heard of in time, `heard` ones have. In an outage,
 /// nodes that go down keep their tasks.
 #[must_use]
@@ -23,13 +26,10 @@ pub fn plan(state: &State, ended: &[NodeId], heard: &[NodeId], is_outage: bool) 
     for id in ended {
         match state.node(id).map(|node| node.status) {
             Some(NodeStatus::Ready) if is_outage => {
-                let message = format!("no heartbeat for {} s, like many other nodes", lease(state).as_secs());
+                let message = format!("{SILENT}, like many other nodes");
                 changes.push(Change::Outage { node: *id, message });
             }
-            Some(NodeStatus::Ready) => {
-                let message = format!("no heartbeat for {} s", lease(state).as_secs());
-                changes.push(to(*id, NodeStatus::Down, &message));
-            }
+            Some(NodeStatus::Ready) => changes.push(to(*id, NodeStatus::Down, SILENT)),
             // From now on it is down alone, which ends the wait for its tasks.
             Some(NodeStatus::Down) => {
                 changes.push(to(*id, NodeStatus::Unknown, ""));

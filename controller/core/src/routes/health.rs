@@ -29,10 +29,15 @@ pub(crate) fn check(report: &mut Report<'_>) {
         let percent = 100.0 * traffic.errors / traffic.requests.max(1.0);
         let service = share.service.spec.name.as_str();
         if traffic.errors >= MIN_ERRORS && percent >= ERRORS_WARNING_PERCENT {
+            let stack = share
+                .service
+                .stack()
+                .filter(|stack| shares.iter().all(|it| it.service.stack() == Some(stack)));
             report.add(Finding {
                 severity: critical_if(percent >= ERRORS_CRITICAL_PERCENT),
                 summary: format!("{percent:.0} % of the requests to {address} got a 5xx in the last minute"),
                 command: format!("ctl service logs --since 5m {service}"),
+                stack: stack.unwrap_or_default().to_owned(),
                 is_symptom: report.stranded.values().any(|services| services.contains(service)),
                 ..warning("http-errors", "route", &address)
             });

@@ -7,6 +7,7 @@ use container_spec::architecture::SUPPORTED;
 use container_spec::task::ONE_OFF_LABEL;
 use serde::{Deserialize, Serialize};
 
+use crate::ids::ServiceId;
 use crate::resources::Resources;
 use crate::spec::{Constraint, Logging, ServiceFile};
 
@@ -91,6 +92,15 @@ impl ContainerSpec {
 #[must_use]
 pub fn is_one_off(container: &ContainerSpec) -> bool {
     container.labels.contains_key(ONE_OFF_LABEL)
+}
+
+/// Characters of the origin's name that fit into a DNS label beside the suffix.
+const MAX_ORIGIN_NAME: usize = 52;
+
+/// The name of the one-off job with this ID: `web-run-k2v7c0`.
+#[must_use]
+pub fn one_off_name(origin: &str, id: &ServiceId) -> String {
+    format!("{origin:.MAX_ORIGIN_NAME$}-run-{:.6}", id.as_str())
 }
 
 #[cfg(test)]

@@ -43,6 +43,11 @@ fn change(cluster: &mut Cluster, change: AlertChange) {
 
 /// The messages that a new leader sends within so many seconds.
 fn messages(cluster: &mut Cluster, count: u64) -> Vec<String> {
+    messages_for(cluster, &[], count)
+}
+
+/// The same, to a receiver of these stacks.
+fn messages_for(cluster: &mut Cluster, stacks: &[&str], count: u64) -> Vec<String> {
     let receiver = Receiver {
         name: "pager".into(),
         kind: ReceiverKind::Webhook,
@@ -50,6 +55,8 @@ fn messages(cluster: &mut Cluster, count: u64) -> Vec<String> {
         endpoint: Sealed("".into()),
         min_severity: Severity::Warning,
         interval_seconds: 0,
+        stacks: stacks.iter().map(ToString::to_string).collect(),
+        cluster_name: String::new(),
     };
     change(cluster, AlertChange::SetReceiver(receiver.clone()));
     let mut timers = Timers::default();
@@ -125,7 +132,7 @@ fn a_lost_node_is_one_message_whoever_leads_and_a_short_absence_is_none() {
     cluster.connect("n2", false);
     assert_eq!(messages(&mut cluster, 30), [""; 0]);
     assert_eq!(found(&cluster), ["critical node-down n2", "warning replicas a", "warning replicas b"]);
-    let summary = "node n2 is down: no heartbeat for 6 s; replicas of a, b wait for it";
+    let summary = "node n2 is down: it sends no heartbeat; replicas of a, b wait for it";
     assert_eq!(messages(&mut cluster, 70), [format!("+{summary}")]);
     assert_eq!(messages(&mut cluster, 70), [""; 0]);
     cluster.connect("n2", true);
@@ -140,6 +147,64 @@ fn a_silenced_alert_is_sent_when_its_silence_ends() {
     change(&mut cluster, AlertChange::Silence(Silence { object: "hu*".into(), until, ..Silence::default() }));
     assert_eq!(messages(&mut cluster, 90), [""; 0]);
     assert_eq!(messages(&mut cluster, 20).len(), 1);
+}
+
+fn in_stack(stack: &str, replicas: u32, memory: u64) -> ServiceSpec {
+    let mut spec = spec(&format!("{stack}_web"), replicas, memory);
+    spec.labels.insert(container_spec::task::STACK_LABEL.into(), stack.into());
+    spec
+}
+
+#[test]
+fn a_stack_hears_of_its_own_losses_with_a_node_and_of_nothing_else() {
+    let mut cluster = Cluster::new(2);
+    cluster.create(in_stack("shop-1", 2, 400 << 20));
+    cluster.create(in_stack("blog", 2, 400 << 20));
+    cluster.settle();
+    cluster.records.clear();
+    cluster.connect("n2", false);
+    let sent = messages_for(&mut cluster, &["shop-*"], 90);
+    assert!(matches!(&sent[..], [one] if one.starts_with("+service shop-1_web runs 1 of 2")), "{sent:?}");
+    cluster.records.retain(|record| record.attributes.get("stack").is_some_and(|stack| stack == "shop-1"));
+    assert!(
+        cluster.records[0].summary.ends_with("with node n2")
+            && !format!("{:?}", cluster.records).contains("blog")
+    );
+    assert_eq!(events(&mut cluster), ["shop-1_web lost", "replicas fire"]);
+
+    change(&mut cluster, AlertChange::RemoveReceiver("pager".into()));
+    let sent = messages(&mut cluster, 90);
+    assert!(matches!(&sent[..], [one] if one.starts_with("+node n2 is down")), "{sent:?}");
+}
+
+#[test]
+fn a_silence_of_a_stack_mutes_no_other_and_needs_current_controllers() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(in_stack("shop", 1, 5 << 30));
+    cluster.create(in_stack("shop2", 1, 5 << 30));
+    let silence =
+        Silence { stack: "shop".into(), until: cluster.now.plus(seconds(999)), ..Silence::default() };
+    let command = Command::ChangeAlerts { change: AlertChange::Silence(silence), at: cluster.now };
+    assert_eq!(command.generation(), controller_core::generation::TEAMS);
+    cluster.must(&command);
+    let sent = messages(&mut cluster, 90);
+    assert!(matches!(&sent[..], [one] if one.starts_with("+service shop2_web")), "{sent:?}");
+}
+
+#[test]
+fn a_node_that_is_short_of_memory_or_cpu_is_a_finding() {
+    let cluster = Cluster::new(3);
+    let cores = cluster.node("n1").description.capacity.nano_cpus as f64 / 1e9;
+    let of_nodes = |values: [f64; 3]| ["n1", "n2", "n3"].map(str::to_owned).into_iter().zip(values).collect();
+    let observed = Observed {
+        memory_percent: of_nodes([89.0, 91.0, 98.0]),
+        busy_cores: of_nodes([0.95 * cores, 0.8 * cores, 0.0]),
+        ..Observed::default()
+    };
+    assert_eq!(
+        found_with(&cluster, &observed),
+        ["critical node-memory n3", "warning node-memory n2", "warning node-cpu n1"]
+    );
 }
 
 #[test]

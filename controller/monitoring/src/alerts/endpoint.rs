@@ -8,10 +8,12 @@ use controller_ca::{Ca, CaError};
 use controller_core::object::alert::{Receiver, ReceiverKind};
 use controller_core::{Sealed, SpecError, Timestamp};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use proto::v1;
 use reqwest::{Client, Url};
 use serde::{Deserialize, Serialize};
 
-use super::message::{self, Message};
+use super::mail::{self, Mail};
+use super::message::{self, Message, Origin};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// URL, headers and template together.
@@ -53,6 +55,8 @@ pub(crate) struct Endpoint {
     url: String,
     headers: BTreeMap<String, String>,
     pub(super) template: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mail: Option<Mail>,
 }
 
 impl Endpoint {
@@ -62,6 +66,7 @@ impl Endpoint {
         url: &str,
         headers: BTreeMap<String, String>,
         template: String,
+        mail: Option<v1::MailSettings>,
     ) -> Result<Self, SpecError> {
         let invalid = |field: &str, rule: &str| SpecError { field: field.to_owned(), rule: rule.to_owned() };
         let header_bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
@@ -76,6 +81,17 @@ impl Endpoint {
         if url.contains(char::is_control) {
             return Err(invalid("url", "must be one URL on one line"));
         }
+        if kind == ReceiverKind::Mail {
+            if !headers.is_empty() || !template.is_empty() {
+                return Err(invalid("receiver", "one of type mail has no headers and no template"));
+            }
+            let url = Url::parse(url).map_err(|_| mail::bad_url())?;
+            let mail = Some(Mail::new(&url, mail.unwrap_or_default())?);
+            return Ok(Self { url: url.into(), headers, template, mail });
+        }
+        if mail.is_some() {
+            return Err(invalid("type", "only the type mail has a sender, recipients, a password and a CA"));
+        }
         let mut url = Url::parse(url)
             .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"))
@@ -88,9 +104,9 @@ impl Endpoint {
             return Err(invalid("template", "only a receiver of type webhook can have one"));
         }
         let now = Timestamp::default();
-        message::of(kind, &template, "", &[&message::example(now)], now)
+        message::of(kind, &template, &Origin::default(), &[&message::example(now)], now)
             .map_err(|why| invalid("template", &why))?;
-        let endpoint = Self { url: url.into(), headers, template };
+        let endpoint = Self { url: url.into(), headers, template, mail: None };
         endpoint
             .header_map()
             .ok_or_else(|| invalid("header", "has a character that HTTP does not allow there"))?;
@@ -116,6 +132,9 @@ impl Endpoint {
         let failed = |error: reqwest::Error| SendError::Request(root_cause(&error.without_url()));
         // reqwest takes the process's provider. An error means that there is one already.
         let _ = rustls::crypto::ring::default_provider().install_default();
+        if let Some(mail) = &self.mail {
+            return mail.send(&message.subject, message.body).await.map_err(SendError::Request);
+        }
         let mut client = Client::builder()
             .redirect(reqwest::redirect::Policy::none())
             .timeout(TIMEOUT)
@@ -185,7 +204,8 @@ mod tests {
     #[test]
     fn alertmanager_is_named_with_or_without_its_path() {
         for url in ["http://am:9093/x", "\u{feff}http://am:9093/x/\r\n", "HTTP://am:9093/x/api/v2/alerts"] {
-            let endpoint = Endpoint::new(ReceiverKind::Alertmanager, url, BTreeMap::new(), String::new());
+            let endpoint =
+                Endpoint::new(ReceiverKind::Alertmanager, url, BTreeMap::new(), String::new(), None);
             assert_eq!(endpoint.unwrap().url, "http://am:9093/x/api/v2/alerts");
         }
     }
@@ -194,7 +214,7 @@ mod tests {
     fn what_could_never_be_sent_is_refused_at_once() {
         let refused = |url: &str, header: &str, template: &str| {
             let headers = [("a".to_owned(), header.to_owned())].into();
-            Endpoint::new(ReceiverKind::Webhook, url, headers, template.to_owned())
+            Endpoint::new(ReceiverKind::Webhook, url, headers, template.to_owned(), None)
                 .err()
                 .map(|error| error.field)
         };

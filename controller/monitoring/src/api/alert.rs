@@ -18,6 +18,7 @@ use crate::Context;
 use crate::alerts::{self, Endpoint};
 
 const MAX_NAME_BYTES: usize = 63;
+const MAX_STACKS: usize = 64;
 const MAX_TEXT_BYTES: usize = 1024;
 const MAX_DELAY_SECONDS: u32 = 3600;
 const MAX_SILENCE_SECONDS: u64 = 366 * 24 * 3600;
@@ -46,9 +47,28 @@ impl Context {
             (ReceiverKind::Heartbeat, seconds @ ..=MAX_INTERVAL_SECONDS) | (_, seconds @ 0) => seconds,
             _ => return Err(invalid("interval", "only a heartbeat has one, of at most a day")),
         };
+        if wire.stacks.len() > MAX_STACKS || kind == ReceiverKind::Heartbeat && !wire.stacks.is_empty() {
+            return Err(invalid(
+                "stack",
+                &format!("a receiver can have at most {MAX_STACKS}, and a heartbeat none"),
+            ));
+        }
+        if !wire.stacks.iter().all(|stack| stack == "*" || is_name(stack.strip_suffix('*').unwrap_or(stack)))
+        {
+            return Err(invalid(
+                "stack",
+                "must be the name of one stack, or its beginning followed by \"*\"",
+            ));
+        }
+        check_line("cluster_name", &wire.cluster_name, MAX_NAME_BYTES)?;
         let is_critical = wire.min_severity() == v1::Severity::Critical;
-        let endpoint =
-            Endpoint::new(kind, &request.url, request.headers.into_iter().collect(), wire.template)?;
+        let endpoint = Endpoint::new(
+            kind,
+            &request.url,
+            request.headers.into_iter().collect(),
+            wire.template,
+            request.mail,
+        )?;
         Ok(Receiver {
             kind,
             host: endpoint.host(),
@@ -56,6 +76,8 @@ impl Context {
             min_severity: if is_critical { Severity::Critical } else { Severity::Warning },
             interval_seconds,
             name: wire.name,
+            stacks: wire.stacks,
+            cluster_name: wire.cluster_name,
         })
     }
 }
@@ -76,6 +98,7 @@ impl Alerts for Context {
             silences: silences.map(|(id, silence)| silence_to_wire(*id, silence.clone())).collect(),
             delay_seconds: alerting.delay().as_secs().try_into().unwrap_or(u32::MAX),
             now_ms: now.0,
+            supports_stacks: true,
         }))
     }
 
@@ -122,23 +145,22 @@ impl Alerts for Context {
         request: Request<v1::CreateSilenceRequest>,
     ) -> Reply<v1::CreateSilenceResponse> {
         let caller = Caller::of(request.extensions())?;
-        let v1::CreateSilenceRequest { check, object, duration_seconds, comment } = request.into_inner();
+        let v1::CreateSilenceRequest { check, object, duration_seconds, comment, stack } =
+            request.into_inner();
         if !check.is_empty() && !CHECKS.contains(&check.as_str()) {
             return Err(invalid("check", &format!("must be one of {}", CHECKS.join(", "))).into());
         }
         if !(1..=MAX_SILENCE_SECONDS).contains(&duration_seconds) {
             return Err(invalid("duration", "must be between a second and a year").into());
         }
-        for (field, text) in [("object", &object), ("comment", &comment)] {
-            if text.len() > MAX_TEXT_BYTES || text.contains(char::is_control) {
-                return Err(
-                    invalid(field, &format!("must be one line of at most {MAX_TEXT_BYTES} bytes")).into()
-                );
-            }
+        check_line("object", &object, MAX_TEXT_BYTES)?;
+        check_line("comment", &comment, MAX_TEXT_BYTES)?;
+        if !stack.is_empty() && !is_name(&stack) {
+            return Err(invalid("stack", "must be the name of one stack, without \"*\"").into());
         }
         let user = caller.user(&self.store.state()).map_or(ADMIN, |user| &user.name).to_owned();
         let until = clock().plus(Duration::from_secs(duration_seconds));
-        let silence = Silence { check, object, until, comment, user };
+        let silence = Silence { check, object, stack, until, comment, user };
         self.change(&caller, AlertChange::Silence(silence.clone())).await?;
         let state = self.store.state();
         let stored = state.alerting().silences.iter().rfind(|(_, stored)| **stored == silence);
@@ -171,10 +193,20 @@ fn invalid(field: &str, rule: &str) -> ApiError {
     ApiError::Field(SpecError { field: field.to_owned(), rule: rule.to_owned() })
 }
 
-fn check_name(name: &str) -> Result<(), ApiError> {
+fn check_line(field: &str, text: &str, max_bytes: usize) -> Result<(), ApiError> {
+    if text.len() > max_bytes || text.contains(char::is_control) {
+        return Err(invalid(field, &format!("must be one line of at most {max_bytes} bytes")));
+    }
+    Ok(())
+}
+
+fn is_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    if name.len() <= MAX_NAME_BYTES && name.starts_with(char::is_alphanumeric) && name.chars().all(is_allowed)
-    {
+    name.len() <= MAX_NAME_BYTES && name.starts_with(char::is_alphanumeric) && name.chars().all(is_allowed)
+}
+
+fn check_name(name: &str) -> Result<(), ApiError> {
+    if is_name(name) {
         return Ok(());
     }
     Err(invalid("name", &format!("must be 1 to {MAX_NAME_BYTES} letters, digits, \"-\", \"_\" or \".\"")))
@@ -190,10 +222,12 @@ fn receiver_to_wire(receiver: &Receiver, error: Option<String>) -> v1::Receiver 
         interval_seconds: receiver.interval_seconds,
         host: receiver.host.clone(),
         error: error.unwrap_or_default(),
+        stacks: receiver.stacks.clone(),
+        cluster_name: receiver.cluster_name.clone(),
     }
 }
 
 fn silence_to_wire(id: u64, silence: Silence) -> v1::Silence {
-    let Silence { check, object, until, comment, user } = silence;
-    v1::Silence { id, check, object, until_ms: until.0, comment, user }
+    let Silence { check, object, stack, until, comment, user } = silence;
+    v1::Silence { id, check, object, until_ms: until.0, comment, user, stack }
 }

@@ -6,6 +6,7 @@ use proto::v1;
 
 /// How many figures there are. Their order is that of `UsageFigures`, and part of the format of the ring files.
 pub(super) const COUNT: usize = 15;
+pub(super) const CPU: usize = 0;
 pub(super) const MEMORY_LIMIT: usize = 2;
 pub(super) const DISK: usize = 8;
 pub(super) const DISK_LIMIT: usize = 9;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use controller_core::{NodeId, State, TaskId};
 use proto::v1::{self, UsageKind};
 
-use super::figures::{Figures, Point};
+use super::figures::{CPU, Figures, Point};
 use super::sums::{self, Sample};
 use super::{Key, Round};
 
@@ -19,6 +19,8 @@ const MAX_ROUNDS: usize = 7;
 /// Fifteen minutes.
 const MAX_TASK_POINTS: usize = 90;
 pub(super) const TASK_SPAN_MS: u64 = MAX_TASK_POINTS as u64 * super::INTERVAL_MS;
+/// Fifteen minutes: a build or a deploy may use all of a node's CPU for a while.
+const CPU_ROUNDS: usize = 90;
 /// Further tasks have current figures, but no history.
 const MAX_TASKS: usize = 20_000;
 
@@ -35,6 +37,8 @@ pub(super) struct Live {
     samples: BTreeMap<NodeId, Received>,
     tasks: BTreeMap<TaskId, VecDeque<(u64, Figures)>>,
     rounds: VecDeque<(Instant, Arc<Round>)>,
+    /// The busy cores of each node in the last rounds, the newest first.
+    cores: BTreeMap<String, VecDeque<f64>>,
 }
 
 impl Live {
@@ -105,8 +109,24 @@ impl Live {
     }
 
     pub(super) fn push_round(&mut self, round: Arc<Round>) {
+        let mut earlier = std::mem::take(&mut self.cores);
+        for (key, figures) in round.sums.iter().filter(|(key, _)| key.kind == UsageKind::Node) {
+            let mut cores = earlier.remove(&key.name).unwrap_or_default();
+            figures.get(CPU).into_iter().for_each(|now| cores.push_front(now));
+            cores.truncate(CPU_ROUNDS);
+            self.cores.insert(key.name.clone(), cores);
+        }
         self.rounds.truncate(MAX_ROUNDS - 1);
         self.rounds.push_front((Instant::now(), round));
+    }
+
+    /// The mean over fifteen minutes, of the nodes that were sampled for so long.
+    pub(super) fn busy_cores(&self) -> BTreeMap<String, f64> {
+        let full = self
+            .cores
+            .iter()
+            .filter(|(_, cores)| cores.len() == CPU_ROUNDS && self.current_round().is_some());
+        full.map(|(name, cores)| (name.clone(), cores.iter().sum::<f64>() / CPU_ROUNDS as f64)).collect()
     }
 
     /// The latest round, while it is current.
@@ -125,5 +145,24 @@ impl Live {
             }
         }
         points.iter().map(|(key, points)| key.usage(points[0].at_ms, Point::merge(0, points).mean)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cpu_of_a_node_counts_once_it_is_known_for_fifteen_minutes() {
+        let mut live = Live::default();
+        let mut after = |rounds: usize, cores: f64| {
+            let mut figures = Figures::default();
+            figures.set(CPU, Some(cores));
+            let round =
+                Arc::new(Round { at_ms: 0, sums: [(Key::new(UsageKind::Node, "n1"), figures)].into() });
+            (0..rounds).for_each(|_| live.push_round(Arc::clone(&round)));
+            live.busy_cores().get("n1").copied()
+        };
+        assert_eq!([after(89, 4.0), after(1, 4.0), after(45, 0.0)], [None, Some(4.0), Some(2.0)]);
     }
 }

@@ -1,8 +1,8 @@
 //! `ctl alert receiver` and `ctl alert test`: where alerts are sent.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use ctl_client::input;
 use ctl_client::view::printable;
 use ctl_client::view::status::severity_name;
 use proto::v1::{self, Severity};
@@ -13,14 +13,14 @@ use super::Client;
 use crate::error::{CommandError, Kind};
 use crate::output::{self, Format, Row};
 
-const MAX_URL_FILE_BYTES: usize = 16 << 10;
+const MAX_FILE_BYTES: u64 = 16 << 10;
 
 /// Manage receivers: where alerts are sent
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Add a receiver, or replace the one with that name
     #[command(visible_alias = "create")]
-    Add(AddArgs),
+    Add(Box<AddArgs>),
     /// List receivers, with the error of their last alert or heartbeat
     #[command(visible_alias = "list")]
     Ls,
@@ -40,9 +40,9 @@ pub struct AddArgs {
     name: String,
     /// What is at the URL. A heartbeat gets no alerts, but regular requests while the cluster has a leader
     #[arg(long = "type", value_name = "TYPE")]
-    #[arg(value_parser = ["webhook", "slack", "discord", "ntfy", "alertmanager", "heartbeat"])]
+    #[arg(value_parser = ["webhook", "slack", "discord", "ntfy", "alertmanager", "mail", "heartbeat"])]
     kind: String,
-    /// Where to send to; it is stored encrypted, and only its host is shown again
+    /// Where to send to; it is stored encrypted, and only its host is shown again. For mail: smtp://USER@HOST (STARTTLS) or smtps://USER@HOST
     #[arg(long, value_name = "URL", required_unless_present = "url_file", conflicts_with = "url_file")]
     url: Option<String>,
     /// Read the URL from a file, or from standard input with -, to keep it out of the shell's history
@@ -60,6 +60,24 @@ pub struct AddArgs {
     /// Time between the requests of a heartbeat [default: 1m]
     #[arg(long, value_name = "DURATION", value_parser = super::seconds)]
     interval: Option<u32>,
+    /// Send only the alerts of this stack, whose name may end with *; repeatable [default: all alerts]
+    #[arg(long = "stack", value_name = "STACK")]
+    stacks: Vec<String>,
+    /// What messages call this cluster [default: the dashboard's host name, or the cluster's ID]
+    #[arg(long, value_name = "NAME")]
+    cluster_name: Option<String>,
+    /// Sender of mails
+    #[arg(long, value_name = "ADDRESS", required_if_eq("kind", "mail"))]
+    from: Option<String>,
+    /// Recipient of mails; repeatable
+    #[arg(long, value_name = "ADDRESS", required_if_eq("kind", "mail"))]
+    to: Vec<String>,
+    /// Read the mail server's password from a file, or from standard input with -; it is stored encrypted
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Verify the mail server with these CA certificates (PEM) [default: those of the controller's host]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
 }
 
 /// Reads `NAME=VALUE`, or curl's `NAME: VALUE`.
@@ -82,14 +100,26 @@ pub(super) struct ReceiverRow {
     min_severity: &'static str,
     interval_seconds: u32,
     error: String,
+    stacks: Vec<String>,
+    cluster_name: String,
 }
 
 impl ReceiverRow {
     pub(super) fn all(receivers: Vec<v1::Receiver>) -> Vec<Self> {
         let row = |receiver: v1::Receiver| {
             let min_severity = severity_name(receiver.min_severity());
-            let v1::Receiver { name, r#type, host, template, interval_seconds, error, .. } = receiver;
-            Self { name, r#type, host, template, min_severity, interval_seconds, error }
+            let v1::Receiver {
+                name,
+                r#type,
+                host,
+                template,
+                interval_seconds,
+                error,
+                stacks,
+                cluster_name,
+                ..
+            } = receiver;
+            Self { name, r#type, host, template, min_severity, interval_seconds, error, stacks, cluster_name }
         };
         receivers.into_iter().map(row).collect()
     }
@@ -100,12 +130,15 @@ impl Row for ReceiverRow {
         vec!["NAME", "TYPE", "HOST", "RECEIVES", "ERROR"]
     }
     fn cells(&self) -> Vec<String> {
-        let receives = match (self.r#type.as_str(), self.interval_seconds) {
+        let mut receives = match (self.r#type.as_str(), self.interval_seconds) {
             ("heartbeat", 0) => "a request every minute".to_owned(),
             ("heartbeat", seconds) => format!("a request every {seconds}s"),
             _ if self.min_severity == "critical" => "critical".to_owned(),
             _ => format!("{} and worse", self.min_severity),
         };
+        if !self.stacks.is_empty() {
+            receives += &format!(", of {}", self.stacks.join(", "));
+        }
         vec![self.name.clone(), self.r#type.clone(), self.host.clone(), receives, self.error.clone()]
     }
 }
@@ -114,19 +147,32 @@ pub(super) async fn run(client: &mut Client, format: Format, command: Command) -
     match command {
         Command::Add(args) => {
             let url = match &args.url_file {
-                Some(file) => read_url(file)?,
+                Some(file) => read_text(file)?,
                 None => args.url.unwrap_or_default(),
             };
+            let optional = |file: Option<PathBuf>| file.map_or(Ok(String::new()), |file| read_text(&file));
+            let mail = v1::MailSettings {
+                from: args.from.unwrap_or_default(),
+                to: args.to,
+                password: optional(args.password_file)?,
+                ca_certificates: optional(args.ca_file)?,
+            };
+            let mail = Some(mail).filter(|mail| *mail != v1::MailSettings::default());
+            if !args.stacks.is_empty() || args.cluster_name.is_some() {
+                super::require_stacks(client).await?;
+            }
             let receiver = Some(v1::Receiver {
                 name: args.name.clone(),
                 r#type: args.kind,
                 template: args.template.unwrap_or_default(),
                 min_severity: args.min_severity.into(),
                 interval_seconds: args.interval.unwrap_or_default(),
+                stacks: args.stacks,
+                cluster_name: args.cluster_name.unwrap_or_default(),
                 ..v1::Receiver::default()
             });
             let headers = args.header.into_iter().collect();
-            client.set_receiver(v1::SetReceiverRequest { receiver, url, headers }).await?;
+            client.set_receiver(v1::SetReceiverRequest { receiver, url, headers, mail }).await?;
             output::result(format, &args.name, &json!({ "name": args.name }));
             output::note(&format!("send it a test message:  ctl alert test {}", printable(&args.name)));
         }
@@ -142,19 +188,12 @@ pub(super) async fn run(client: &mut Client, format: Format, command: Command) -
     Ok(())
 }
 
-fn read_url(path: &Path) -> Result<String, CommandError> {
+fn read_text(path: &Path) -> Result<String, CommandError> {
     let failed = |error| CommandError::file(path, &error);
-    let source: Box<dyn Read> = match path == Path::new("-") {
-        true => Box::new(std::io::stdin()),
-        false => Box::new(std::fs::File::open(path).map_err(failed)?),
-    };
-    let mut bytes = Vec::new();
-    source.take(MAX_URL_FILE_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() > MAX_URL_FILE_BYTES {
-        let message =
-            format!("{} has more than {MAX_URL_FILE_BYTES} bytes; expected one URL", path.display());
-        return Err(CommandError::new(Kind::Invalid, message));
-    }
+    let bytes = input::read_or_stdin(path, MAX_FILE_BYTES).map_err(|error| match error.kind() {
+        std::io::ErrorKind::FileTooLarge => failed(error).of_kind(Kind::Invalid),
+        _ => failed(error),
+    })?;
     Ok(compose::decode(&bytes).map_err(failed)?.trim().to_owned())
 }
 
@@ -192,7 +231,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
             std::fs::write(&file, bytes).unwrap();
-            assert_eq!(read_url(file.path()).unwrap(), "https://example.org/hook");
+            assert_eq!(read_text(file.path()).unwrap(), "https://example.org/hook");
         }
     }
 }

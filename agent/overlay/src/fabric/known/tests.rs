@@ -40,12 +40,11 @@ fn service(virtual_address: &[&str]) -> FabricService {
     };
     let ports = task("", 0, "", "", false).ports;
     FabricService {
-        compose_name: String::new(),
-        may_sleep: false,
         service_id: "s".into(),
         name: "web".into(),
         names: vec![name],
         ports,
+        ..FabricService::default()
     }
 }
 
@@ -166,4 +165,21 @@ fn no_two_nodes_lead_clients_on_from_one_port() {
 fn a_task_is_the_last_replica_while_no_other_is_ready() {
     let known = Known::new(everything());
     assert_eq!(["t1", "t2", "unknown"].map(|id| known.is_last_replica(id)), [true, false, false]);
+}
+
+#[test]
+fn the_tasks_of_a_team_stay_restricted_after_their_service_is_removed() {
+    let mut all = everything();
+    all.networks[0].is_ingress = true;
+    assert_eq!(Known::new(all.clone()).teams("a"), Default::default());
+    all.services[0].is_team = true;
+    let mut known = Known::new(all);
+    assert_eq!(known.teams("a").services["s"].addresses, ["10.0.9.9", "10.0.1.1", "10.0.1.2"].map(ip));
+
+    known.apply(Fabric { removed_services: vec!["s".into()], ..Fabric::default() });
+    let teams = Known::new(known.to_message()).teams("a");
+    assert_eq!((teams.subnets.len(), teams.unrestricted.len(), teams.local_tasks.len()), (1, 0, 1));
+    assert!(known.names().is_empty() && known.balance().is_empty());
+    known.apply(Fabric { removed_tasks: vec!["t1".into(), "t2".into()], ..Fabric::default() });
+    assert_eq!(known.teams("a"), Default::default());
 }
