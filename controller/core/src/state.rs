@@ -12,6 +12,7 @@ mod generic;
 mod index;
 mod query;
 mod stack;
+mod team;
 mod verify;
 mod volume;
 
@@ -73,6 +74,8 @@ pub struct State {
     pub(crate) slot_nodes: RedBlackTreeMapSync<(ServiceId, u32), NodeId>,
     pub(crate) files: Table<FileId, File>,
     pub(crate) users: Table<UserId, User>,
+    /// Services that were a team's, with their revision at that time.
+    pub(crate) isolated: RedBlackTreeMapSync<ServiceId, u64>,
     pub(crate) sign_on: SignOn,
     pub(crate) audit: audit::Audit,
     pub(crate) index: Index,
@@ -193,6 +196,7 @@ impl State {
             self.index.touch_service(*id, self.version);
             self.services.remove_mut(id);
             self.followed.remove_mut(id);
+self.isolated.remove_mut(id);
             let slots = self.slot_nodes.range((*id, 0)..=(*id, u32::MAX)).map(|(slot, _)| *slot);
             for slot in slots.collect::<Vec<_>>() {
                 self.slot_nodes.remove_mut(&slot);

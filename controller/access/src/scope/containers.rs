@@ -137,7 +137,7 @@ pub(super) fn command(rpc: &Rpc, request: &Bytes) -> String {
 }
 
 /// The container of a task is called SERVICE.SLOT.TASK. It may outlive the cluster's record of the task.
-fn owner<'a>(scope: &Scope<'a>, container: &'a v1::Container) -> Object<'a> {
+fn owner<'a>(scope: &'a Scope<'_>, container: &'a v1::Container) -> Object<'a> {
     if container.task_id.is_empty() {
         return Object { kind: Kind::Container, name: &container.name, stack: "" };
     }

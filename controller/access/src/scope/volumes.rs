@@ -5,6 +5,7 @@ use controller_api::error::ApiError;
 use controller_core::STACK_LABEL;
 use controller_core::access::{Kind, Object};
 use controller_core::volume::protection;
+use controller_core::volume::cluster::{group::Groups, moves};
 use proto::v1;
 
 use super::guard::{Checked, Guard, Scope, check, filter};
@@ -152,11 +153,11 @@ fn create(scope: &Scope<'_>, request: &mut v1::CreateClusterVolumeRequest) -> Ch
 /// Volumes that the same tasks mount move and fail over together.
 fn group(scope: &Scope<'_>, name: &str) -> Checked {
     scope.volume(name)?;
-    let groups = controller_core::volume::cluster::group::Groups::of(scope.state);
-    let group = controller_core::volume::cluster::moves::group_of(scope.state, &groups, name);
+    let groups = Groups::of(scope.state);
+    let group = moves::group_of(scope.state, &groups, name);
     group
         .iter()
-        .flat_map(|group| &group.volumes)
+        .flat_map(|group| &group.names)
         .filter(|name| !name.starts_with('/'))
         .try_for_each(|name| scope.volume(name))
 }

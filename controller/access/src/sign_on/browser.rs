@@ -87,7 +87,8 @@ pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result
             "this login was not begun here, or took more than ten minutes; begin it again",
         )
     })?;
-    let issuer = find(&api.context.store.state(), &ticket.issuer)?.clone();
+    let state = api.context.store.state();
+let issuer = find(&state, &ticket.issuer)?;
     if fields.contains_key("error") {
         return Err(provider::refusal(field("error"), field("error_description")));
     }
@@ -95,11 +96,11 @@ pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result
     if !["", &issuer.url].contains(&field("iss").trim_end_matches('/')) {
         return Err(Status::unauthenticated("the answer is from another provider than the login began with"));
     }
-    let provider = api.providers.get(&issuer).await?;
-    let tokens = provider::json(token_request(api, &issuer, &provider, &ticket, field("code"))?).await?;
+    let provider = api.providers.get(issuer).await?;
+    let tokens = provider::json(token_request(api, issuer, &provider, &ticket, field("code"))?).await?;
     let mut claims = api
         .providers
-        .verify(&issuer, tokens["id_token"].as_str().unwrap_or_default(), &issuer.client_id)
+        .verify(issuer, tokens["id_token"].as_str().unwrap_or_default(), &issuer.client_id)
         .await?;
     if first(&claims, "nonce") != ticket.nonce || !["", &issuer.client_id].contains(&first(&claims, "azp")) {
         return Err(Status::unauthenticated("the ID token is of another login"));
@@ -109,8 +110,7 @@ pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result
     }
 
     // Some providers state groups only here. If it is needed and fails, the person must not lose their groups by that.
-    let state = api.context.store.state();
-    let mut needed = super::trusting(&state, &issuer).flat_map(|(_, trusted)| trusted.claims.keys());
+    let mut needed = super::trusting(&state, issuer).flat_map(|(_, trusted)| trusted.claims.keys());
     let lacks_some = needed
         .any(|name| !claims.contains_key(name) || name == "email" && !claims.contains_key("email_verified"));
     if let Some(url) = provider.endpoint("userinfo_endpoint").ok().filter(|_| lacks_some) {
@@ -121,7 +121,7 @@ pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result
             claims = more.into_iter().chain(claims).collect();
         }
     }
-    Ok((issuer, claims))
+    Ok((issuer.clone(), claims))
 }
 
 fn token_request(

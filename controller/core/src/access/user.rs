@@ -116,7 +116,7 @@ pub(crate) fn update(state: &mut State, user: &User) -> Result<Vec<Event>, Refus
     let id = old.id;
     let created_at = old.created_at;
     state.begin();
-    state.users.remove_mut(&id);
+    take_out(state, &id);
     state.put_user(User { created_at, ..user.clone() });
     Ok([vec![Event::UserChanged(user.id)], super::sign_on::propagate(state)].concat())
 }
@@ -126,6 +126,13 @@ pub(crate) fn remove(state: &mut State, name: &str) -> Result<Vec<Event>, Refusa
         return Err(Refusal::NotFound { object: named(name) });
     };
     state.begin();
-    state.users.remove_mut(&id);
+    take_out(state, &id);
     Ok([vec![Event::UserRemoved(id)], super::sign_on::propagate(state)].concat())
+}
+
+fn take_out(state: &mut State, id: &crate::UserId) {
+    if let Some(user) = state.user(id).cloned() {
+        state.keep_isolated(&user);
+        state.users.remove_mut(id);
+    }
 }
