@@ -42,7 +42,7 @@ impl Control for ControlApi {
         request: Request<v1::UpdateServiceRequest>,
     ) -> Reply<v1::UpdateServiceResponse> {
         let caller = Caller::of(request.extensions())?;
-        Ok(Response::new(service::update(&self.services, &caller, request.into_inner()).await?))
+        Ok(Response::new(Box::pin(service::update(&self.services, &caller, request.into_inner())).await?))
     }
 
     async fn remove_service(

@@ -17,6 +17,7 @@ pub fn to_wire(state: &State, finding: Finding) -> v1::Finding {
         since_ms: finding.since.or_else(of_alert).unwrap_or_default().0,
         severity: severity_to_wire(finding.severity).into(),
         check: finding.check,
+        stack: finding.stack,
         object_type: finding.object_type,
         object: finding.object,
         summary: finding.summary,

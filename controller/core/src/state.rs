@@ -196,7 +196,7 @@ impl State {
             self.index.touch_service(*id, self.version);
             self.services.remove_mut(id);
             self.followed.remove_mut(id);
-self.isolated.remove_mut(id);
+            self.isolated.remove_mut(id);
             let slots = self.slot_nodes.range((*id, 0)..=(*id, u32::MAX)).map(|(slot, _)| *slot);
             for slot in slots.collect::<Vec<_>>() {
                 self.slot_nodes.remove_mut(&slot);

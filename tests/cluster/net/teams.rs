@@ -50,7 +50,12 @@ fn a_team_reaches_only_its_stack_its_networks_and_what_is_published() {
         let stack = " --label com.docker.stack.namespace=blog";
         serve(app, "near", "n0", " --publish 8001:80");
         serve(app, "far", "n1", " --publish 8002:80 --route far.test=80,tls=off");
-        serve(app, "shop", "n1", " --network ingress --network both --publish 8003:80");
+        serve(
+            app,
+            "shop",
+            "n1",
+            " --network ingress --network both --publish 8003:80 --label com.docker.stack.namespace=shop",
+        );
         serve(app, "blog-db", "n1", stack);
         serve(
             app,
@@ -58,13 +63,15 @@ fn a_team_reaches_only_its_stack_its_networks_and_what_is_published() {
             "n0",
             &format!("{stack} --network name=ingress,alias=bank --network both --route blog.test=80,tls=off"),
         );
+        // A list of services makes no team: its services go on reaching each other.
+        app.ctl("user create old --role operator --service blog* --out old");
         let others = ["near", "far", "shop"].map(|name| (name, all_addresses(app, name)));
         others.iter().for_each(|(name, at)| reaches(app, "blog", at, name));
         reaches(app, "far", "bank", "blog");
         let task = app.cluster.running("blog")[0]["id"].clone();
 
-        app.ctl("user create ann --role operator --service blog* --out ann");
-        app.ctl("user create bob --role operator --service shop --out bob");
+        app.ctl("user create ann --role operator --stack blog --out ann");
+        app.ctl("user create bob --role operator --stack shop --out bob");
         let own = all_addresses(app, "blog-db");
         for ((name, at), port) in others.iter().zip(8001..) {
             reaches(app, "blog", at, "-");
@@ -115,8 +122,13 @@ fn a_team_reaches_only_its_stack_its_networks_and_what_is_published() {
         ]));
         assert!(rules.contains("meta mark . ip saddr @grouped4"), "{rules}");
         app.ctl("user rm ann");
-        reaches(app, "blog", &format!("near {near}"), "near");
+        // Once the node knows this later service, it knows of the removal too.
+        serve(app, "later", "n0", stack);
+        reaches(app, "blog", "later", "later");
+        reaches(app, "blog", near, "-");
         assert_eq!(app.cluster.running("blog")[0]["id"], task);
+        app.ctl("service update --force --update-monitor 1s blog");
+        reaches(app, "blog", &format!("near {near}"), "near");
     });
 }
 
@@ -124,8 +136,8 @@ fn a_team_reaches_only_its_stack_its_networks_and_what_is_published() {
 fn the_status_names_a_team_on_a_default_bridge() {
     on_nodes(1, |app| {
         app.ctl("network rm ingress");
-        serve(app, "blog", "n0", "");
-        app.ctl("user create ann --role operator --service blog --out ann");
+        serve(app, "blog", "n0", " --label com.docker.stack.namespace=blog");
+        app.ctl("user create ann --role operator --stack blog --out ann");
         let said = programs::said(&programs::output(&mut app.command("status")));
         assert!(said.contains("on the default bridge of node n0"), "{said}");
     });

@@ -13,6 +13,10 @@ const SHARED_CHECKS: [&str; 7] =
     ["no-leader", "recovery", "many-nodes-down", "node-down", "disk", "network-path", "node-memory"];
 
 pub(super) fn guard(call: &str) -> Option<Guard> {
+    of_settings_and_registry(call).or_else(|| of_monitoring(call))
+}
+
+fn of_settings_and_registry(call: &str) -> Option<Guard> {
     Some(match call {
         // Nodes and settings, which a deploy depends on.
         "Control/GetCluster"
@@ -33,10 +37,10 @@ pub(super) fn guard(call: &str) -> Option<Guard> {
         | "ClusterRegistry/ListRegistryTokens"
         | "ClusterRegistry/RevokeRegistryToken" => Guard::default(),
         "ClusterRegistry/GetRegistry" => filter::<v1::RegistrySettings>(|scope, it| {
-            it.keep_tags.retain(|name, _| sees_repository(scope, name))
+            it.keep_tags.retain(|name, _| sees_repository(scope, name));
         }),
         "ClusterRegistry/ListRepositories" => filter::<v1::ListRepositoriesResponse>(|scope, it| {
-            it.repositories.retain(|it| sees_repository(scope, &it.name))
+            it.repositories.retain(|it| sees_repository(scope, &it.name));
         }),
         "ClusterRegistry/ListRegistryImages" => {
             check::<v1::ListRegistryImagesRequest>(|scope, it| match sees_repository(scope, &it.repository) {
@@ -47,6 +51,12 @@ pub(super) fn guard(call: &str) -> Option<Guard> {
         "ClusterRegistry/RemoveRegistryImage" => {
             check::<v1::RemoveRegistryImageRequest>(|scope, it| pushed_image(scope, &it.image))
         }
+        _ => return None,
+    })
+}
+
+fn of_monitoring(call: &str) -> Option<Guard> {
+    Some(match call {
         // Its handler counts only the user's services.
         "ClusterStatus/GetStatus" => {
             filter::<v1::GetStatusResponse>(|scope, it| findings(scope, &mut it.findings)).hiding_values()
@@ -69,7 +79,7 @@ pub(super) fn guard(call: &str) -> Option<Guard> {
             });
         }),
         "Usage/ListUsage" => filter::<v1::ListUsageResponse>(|scope, it| {
-            it.usages.retain(|usage| sees_usage(scope, usage.kind(), &usage.name))
+            it.usages.retain(|usage| sees_usage(scope, usage.kind(), &usage.name));
         }),
         "Usage/GetUsageHistory" => check::<v1::GetUsageHistoryRequest>(|_, _| Ok(()))
             .filter::<v1::GetUsageHistoryResponse>(|scope, it| {
@@ -111,6 +121,7 @@ fn pushed_image(scope: &Scope<'_>, name: &str) -> Checked {
 
 fn findings(scope: &Scope<'_>, findings: &mut Vec<v1::Finding>) {
     findings.retain(|finding| match Kind::parse(&finding.object_type) {
+        _ if !finding.stack.is_empty() => scope.sees(Kind::Stack, &finding.stack),
         Some(kind) => scope.sees(kind, &finding.object),
         None => scope.sees_cluster() || SHARED_CHECKS.contains(&finding.check.as_str()),
     });

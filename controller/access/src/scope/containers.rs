@@ -69,10 +69,10 @@ pub(super) fn guard(call: &str) -> Option<Guard> {
                 .hiding_values()
         }
         "NodeControl/ListContainers" => filter::<v1::ListContainersResponse>(|scope, it| {
-            it.containers.retain(|container| may(scope.user, Read, &owner(scope, container)))
+            it.containers.retain(|container| may(scope.user, Read, &owner(scope, container)));
         }),
         "NodeControl/ListContainerUsage" => filter::<v1::ListContainerUsageResponse>(|scope, it| {
-            it.usages.retain(|usage| may_by_name(scope, Read, &usage.name))
+            it.usages.retain(|usage| may_by_name(scope, Read, &usage.name));
         }),
         "Events/FollowEvents" => retain(event),
         "NodeControl/GetInfo" => {

@@ -28,7 +28,7 @@ fn of_services(call: &str) -> Option<Guard> {
         "Control/RemoveService" => check::<v1::RemoveServiceRequest>(|scope, it| scope.service(&it.service)),
         "Control/GetService" => check::<v1::GetServiceRequest>(|scope, it| scope.service(&it.service))
             .filter::<v1::GetServiceResponse>(|scope, it| {
-                it.service.iter_mut().for_each(|it| service(scope, it))
+                it.service.iter_mut().for_each(|it| service(scope, it));
             })
             .hiding_values(),
         "Control/ListServices" => filter::<v1::ListServicesResponse>(|scope, it| {
@@ -92,7 +92,7 @@ fn of_stacks(call: &str) -> Option<Guard> {
         "Stacks/PlanStack" => {
             check::<v1::PlanStackRequest>(|scope, it| change_stack(scope, it.change.get_or_insert_default()))
                 .filter::<v1::PlanStackResponse>(|scope, it| {
-                scope.scrub(it.warnings.iter_mut().chain(&mut it.volumes))
+                scope.scrub(it.warnings.iter_mut().chain(&mut it.volumes));
             })
         }
         "Stacks/ChangeStack" => check::<v1::ChangeStackRequest>(|scope, it| {
@@ -130,7 +130,7 @@ fn of_networks_and_files(call: &str) -> Option<Guard> {
             if network.name == INGRESS { Ok(()) } else { scope.object(&network) }
         })
         .filter::<v1::GetNetworkResponse>(|scope, it| {
-            it.network.iter_mut().for_each(|it| network(scope, it))
+            it.network.iter_mut().for_each(|it| network(scope, it));
         }),
         "Control/ListNetworks" => filter::<v1::ListNetworksResponse>(|scope, it| {
             it.networks.retain(|it| {

@@ -4,8 +4,8 @@ use container_spec::task::SLOT_LABEL;
 use controller_api::error::ApiError;
 use controller_core::STACK_LABEL;
 use controller_core::access::{Kind, Object};
-use controller_core::volume::protection;
 use controller_core::volume::cluster::{group::Groups, moves};
+use controller_core::volume::protection;
 use proto::v1;
 
 use super::guard::{Checked, Guard, Scope, check, filter};
@@ -80,7 +80,7 @@ fn of_nodes(call: &str) -> Option<Guard> {
         }),
         "Volumes/GetVolume" => check::<v1::GetVolumeRequest>(|scope, it| scope.volume(&it.name))
             .filter::<v1::GetVolumeResponse>(|scope, it| {
-            it.volume.iter_mut().for_each(|it| volume(scope, it))
+            it.volume.iter_mut().for_each(|it| volume(scope, it));
         }),
         "Volumes/RemoveVolume" => check::<v1::RemoveVolumeRequest>(|scope, it| scope.volume(&it.name)),
         "Volumes/ImportVolume" => check::<v1::ImportVolumeRequest>(|scope, it| scope.volume(&it.name)),
@@ -91,7 +91,7 @@ fn of_nodes(call: &str) -> Option<Guard> {
             scope.refuse_if(known.is_elsewhere, "export a host's folder, a device or a plugin's volume")
         }),
         "Volumes/ListTrash" => filter::<v1::ListTrashResponse>(|scope, it| {
-            it.entries.retain(|entry| trash(scope, &entry.key).is_ok())
+            it.entries.retain(|entry| trash(scope, &entry.key).is_ok());
         }),
         "Volumes/EmptyTrash" => check::<v1::EmptyTrashRequest>(|scope, it| {
             scope.refuse_if(it.keys.is_empty(), "empty a node's whole trash")?;
@@ -101,7 +101,7 @@ fn of_nodes(call: &str) -> Option<Guard> {
             check::<v1::ReadVolumeFileRequest>(|scope, it| scope.volume(&it.volume))
         }
         "VolumeData/ListVolumeStatus" => filter::<v1::ListVolumeStatusResponse>(|scope, it| {
-            it.volumes.retain(|volume| scope.sees(Kind::Volume, &volume.name))
+            it.volumes.retain(|volume| scope.sees(Kind::Volume, &volume.name));
         }),
         "VolumeData/PlanVolumeMove" => check::<v1::PlanVolumeMoveRequest>(|scope, it| scope.volume(&it.name)),
         "VolumeData/CreateSnapshot" => {

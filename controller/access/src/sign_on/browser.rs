@@ -88,7 +88,7 @@ pub(super) async fn finish(api: &SignOnApi, ticket: &str, query: &str) -> Result
         )
     })?;
     let state = api.context.store.state();
-let issuer = find(&state, &ticket.issuer)?;
+    let issuer = find(&state, &ticket.issuer)?;
     if fields.contains_key("error") {
         return Err(provider::refusal(field("error"), field("error_description")));
     }
@@ -148,9 +148,8 @@ fn token_request(
             request = request.basic_auth(encoded(&issuer.client_id), Some(encoded(&secret)));
         }
         secret => {
-            _ = form
-                .append_pair("client_id", &issuer.client_id)
-                .extend_pairs(secret.map(|secret| ("client_secret", secret)))
+            form.append_pair("client_id", &issuer.client_id)
+                .extend_pairs(secret.map(|secret| ("client_secret", secret)));
         }
     }
     Ok(request.header("content-type", "application/x-www-form-urlencoded").body(form.finish()))

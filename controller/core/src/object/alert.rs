@@ -165,7 +165,6 @@ impl Receiver {
     }
 }
 
-
 /// Keeps matching alerts from being sent, for a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

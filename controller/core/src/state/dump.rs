@@ -82,8 +82,8 @@ pub(super) struct Dump {
     users: Vec<Arc<User>>,
     #[serde(skip_serializing_if = "is_unused")]
     sign_on: SignOn,
-#[serde(skip_serializing_if = "is_unused")]
-isolated: rpds::RedBlackTreeMapSync<ServiceId, u64>,
+    #[serde(skip_serializing_if = "is_unused")]
+    isolated: rpds::RedBlackTreeMapSync<ServiceId, u64>,
     audit: Vec<Arc<AuditEntry>>,
 }
 
@@ -108,7 +108,8 @@ impl From<State> for Dump {
             protection: state.protection,
             registry: state.registry,
             trust: state.trust,
-            sign_on: state.sign_on, isolated: state.isolated,
+            sign_on: state.sign_on,
+            isolated: state.isolated,
             followed: state.followed.iter().map(|(id, last)| (*id, last.clone())).collect(),
             tokens: state.tokens.values().cloned().collect(),
             controllers: state.controllers.values().cloned().collect(),
@@ -144,7 +145,8 @@ impl TryFrom<Dump> for State {
             protection: dump.protection,
             registry: dump.registry,
             trust: dump.trust,
-            sign_on: dump.sign_on, isolated: dump.isolated,
+            sign_on: dump.sign_on,
+            isolated: dump.isolated,
             followed: dump.followed.into_iter().collect(),
             last_controller: dump.last_controller,
             slot_nodes: dump.slot_nodes.into_iter().collect(),

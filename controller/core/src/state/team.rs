@@ -9,7 +9,8 @@ impl State {
     /// Whether a user of some stacks may change the service, or could when it last changed.
     #[must_use]
     pub fn is_team_service(&self, service: &Service) -> bool {
-        self.isolated.get(&service.id) == Some(&service.spec_version) || self.users().any(|user| is_operated_by(service, user))
+        self.isolated.get(&service.id) == Some(&service.spec_version)
+            || self.users().any(|user| is_operated_by(service, user))
     }
 
     /// Before a user is changed or removed: what they may have left in running tasks must not get more reach by that.

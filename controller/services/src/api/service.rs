@@ -187,7 +187,7 @@ pub(super) async fn authorize(
     if before.is_some_and(|before| access::runs_the_same(before, spec)) {
         return Ok(());
     }
-    reach::check(&context.volumes, state, caller, vec![spec]).await
+    Box::pin(reach::check(&context.volumes, state, caller, vec![spec])).await
 }
 
 /// A service as this user may see it.

@@ -33,7 +33,7 @@ pub(super) async fn show(view: &View) -> Result<Page> {
         html! {
             .columns {
                 (panel("Receivers", &|listed| receivers(view, &listed.receivers)))
-                (panel("Silences", &|listed| silences(view, &objects, &listed.silences)))
+                (panel("Silences", &|listed| silences(view, &listed.silences)))
             }
         },
     ];
@@ -57,7 +57,7 @@ fn receivers(view: &View, receivers: &[v1::Receiver]) -> Markup {
     }
     list::table(&html! { th { "Name" } th { "Type" } th { "Host" } }, receivers, |receiver| {
         html! {
-            td { (receiver.name) }
+            td { (receiver.name) " " small { (receiver.stacks.join(", ")) } }
             td { (receiver.r#type) }
             td.prose {
                 (receiver.host) @if !receiver.error.is_empty() {
@@ -68,7 +68,7 @@ fn receivers(view: &View, receivers: &[v1::Receiver]) -> Markup {
     })
 }
 
-fn silences(view: &View, objects: &Objects, silences: &[v1::Silence]) -> Markup {
+fn silences(view: &View, silences: &[v1::Silence]) -> Markup {
     if silences.is_empty() {
         return ui::empty(
             "Nothing is silenced.",
@@ -78,17 +78,16 @@ fn silences(view: &View, objects: &Objects, silences: &[v1::Silence]) -> Markup 
     let headings =
         html! { th { "Silenced" } th { "Ends" } th.wide { "By" } th { span.hidden { "Actions" } } };
     list::table(&headings, silences, |silence| {
-        let name = silence.object.trim_end_matches("_*");
-        let stack = ["service", "volume", "route", "stack"].iter().find_map(|kind| objects.stack(kind, name));
         html! {
             td.prose {
                 @if silence.check.is_empty() { "all alerts" } @else { (silence.check) }
                 @if !silence.object.is_empty() { " of " (silence.object) }
+                @if !silence.stack.is_empty() { " in stack " (silence.stack) }
                 small { (silence.comment) }
             }
             td { (ui::ago(silence.until_ms)) }
             td.wide { (silence.user) }
-            td.actions { (action::UNSILENCE.button(view, &silence.id.to_string(), stack.unwrap_or_default())) }
+            td.actions { (action::UNSILENCE.button(view, &silence.id.to_string(), &silence.stack)) }
         }
     })
 }

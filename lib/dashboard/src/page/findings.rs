@@ -2,47 +2,31 @@
 
 use maud::{Markup, html};
 use proto::v1::update_status::State;
-use proto::v1::{ClusterVolume, Finding, Service, Severity};
+use proto::v1::{Finding, Service, Severity};
 
-use super::routes;
 use crate::action::{self, Action};
 use crate::format;
-use crate::objects::{self, spec};
+use crate::objects::spec;
 use crate::ui::{self, finding};
 use crate::url::Url;
 use crate::view::View;
 
 const MAX_OF_OBJECT: usize = 10;
 
-/// What findings and silences name.
+/// The services that findings name.
 #[derive(Default)]
 pub(super) struct Objects {
     services: Vec<Service>,
-    volumes: Vec<ClusterVolume>,
 }
 
 impl Objects {
     /// If a call fails, findings are still shown, with fewer buttons.
     pub(super) async fn load(view: &View) -> Self {
-        let (services, volumes) = tokio::join!(view.services(), view.volumes());
-        Self { services: services.unwrap_or_default(), volumes: volumes.unwrap_or_default() }
+        Self { services: view.services().await.unwrap_or_default() }
     }
 
     fn service(&self, name: &str) -> Option<&Service> {
         self.services.iter().find(|service| spec(service).name == name)
-    }
-
-    pub(super) fn stack(&self, kind: &str, name: &str) -> Option<&str> {
-        let has_route = |service: &&Service| {
-            spec(service).routes.iter().any(|route| route.host == name || routes::name(route) == name)
-        };
-        match kind {
-            "stack" => self.services.iter().map(objects::stack).find(|stack| *stack == name),
-            "service" => self.service(name).map(objects::stack),
-            "route" => self.services.iter().find(has_route).map(objects::stack),
-            "volume" => self.volumes.iter().find(|volume| volume.name == name).map(|volume| &*volume.owner),
-            _ => None,
-        }
     }
 
     /// The actions that help, and the name of their object.
@@ -87,7 +71,7 @@ pub(super) fn list(view: &View, objects: &Objects, findings: &[Finding]) -> Mark
         ul.findings {
             @for it in findings {
                 @let summary = format::truncate(&it.summary, 400);
-                @let stack = objects.stack(&it.object_type, &it.object).unwrap_or_default();
+                @let stack = &it.stack;
                 @let (remedies, name) = objects.remedies(it);
                 li {
                     (finding::tone(it.severity()).badge(views::status::severity_name(it.severity())))

@@ -91,6 +91,7 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     );
     let controls = html! {
         a.button href=(Url::section("logs").with("of", &owner)) { "Logs" }
+        (action::SILENCE.button_with(view, "", name, "stack", name))
         @if volumes.iter().flatten().any(|volume| volume.owner == name && !volume.repository.is_empty()) {
             (action::BACK_UP_STACK.button(view, name, name)) (action::RESTORE_STACK.button(view, name, name))
         }
