@@ -67,15 +67,18 @@ async function files(admin) {
     await tab.go(`${root}&path=${path}`);
     await tab.sees("main", text);
   }
-  // An open page does not fill the audit log.
-  const audited = ctl("audit ls --user olga");
-  assert.match(audited, /ReadVolumeFile/);
+  // An open page reads once, or it would fill the audit log. Controller c2 serves this one.
+  const countReads = () => readFileSync("c2.log", "utf8").match(/VolumeFiles\.ReadVolumeFile.*node n/g).length;
+  const before = countReads();
   mkdirSync("folder");
   writeFileSync("folder/of-the-host", "");
   ctl(`volume create --node n0 --opt type=none --opt o=bind --opt device=${resolve("folder")} bound`);
+  await admin.go("/secrets");
+  await admin.plan("Set value", "secret update bank_keys");
+  await admin.sees(".plan", "The backups of volume bank_data");
+  assert.equal(countReads(), before);
   await admin.go("/files/bound?node=n0");
   await admin.sees("td", "of-the-host");
-  assert.equal(ctl("audit ls --user olga"), audited);
   await tab.go("/files/bound?node=n0");
   await tab.sees(".empty", "only administrators");
 

@@ -15,11 +15,10 @@ const HOURS: [(u64, &str); 5] =
 const MAX_FINDINGS: usize = 10;
 
 fn alerts(check: &str, object: &str) -> String {
-    let which = if check.is_empty() { "all alerts".to_owned() } else { format!("the alert {check}") };
+    let which = if check.is_empty() { "all alerts".to_owned() } else { format!("the alert “{check}”") };
     format!("{which} of {}", if object.is_empty() { "the whole cluster" } else { object })
 }
 
-#[expect(clippy::unused_async, reason = "all plans have one signature")]
 pub(super) async fn silence(view: &View, plan: &mut Plan) -> Result<Step> {
     let [check, object, comment] = ["check", "name", "comment"].map(|key| view.url.get(key).trim());
     let (hours, length) =
@@ -72,7 +71,6 @@ pub(super) async fn unsilence(view: &View, plan: &mut Plan) -> Result<Step> {
     Ok(Step::call(async move { client.remove_silence(v1::RemoveSilenceRequest { id }).await }))
 }
 
-#[expect(clippy::unused_async, reason = "all plans have one signature")]
 pub(super) async fn test_receiver(view: &View, plan: &mut Plan) -> Result<Step> {
     let name = view.url.get("name");
     plan.summary = "Sends a test message to this receiver.".to_owned();

@@ -59,7 +59,13 @@ pub(super) async fn of_stack(view: &View, plan: &mut Plan) -> Result<Step> {
 
 pub(super) async fn of_cluster(view: &View, plan: &mut Plan) -> Result<Step> {
     plan.command = view.ctl(&["backup", "create"]);
-    back_up(view, plan, "the cluster's state, images and volumes", BackUpRequest::default()).await
+    back_up(
+        view,
+        plan,
+        "the cluster's state and images, and the volumes without an x-backup of their own",
+        BackUpRequest::default(),
+    )
+    .await
 }
 
 fn origin(volume: &str, backup: &str) -> VolumeOrigin {
@@ -104,6 +110,9 @@ async fn restore(view: &View, plan: &mut Plan, request: RestoreRequest) -> Resul
     plan.is_destructive = true;
     plan.details = html! {
         .panel.steps tabindex="0" { (table) } (volume::replacement(&replaced)) (ui::warnings(&planned.warnings))
+        @if planned.backups.windows(2).any(|pair| backup(&pair[0]).created_at_ms != backup(&pair[1]).created_at_ms) {
+            p.notice.warn { "These backups are not of one instant, so the volumes may not fit together." }
+        }
     };
     // Exactly those that were shown, also if a newer one has been made since.
     let volumes = Vec::from_iter(planned.backups.iter().map(|it| origin(&it.volume, &backup(it).name)));

@@ -8,7 +8,7 @@ use tonic::Status;
 use super::{Plan, Step};
 use crate::Result;
 use crate::objects::{spec, stack_in};
-use crate::view::View;
+use crate::view::{View, if_allowed};
 
 pub(super) async fn set(view: &View, plan: &mut Plan) -> Result<Step> {
     // Without a name, neither the script nor the browser can put it into an address.
@@ -21,14 +21,14 @@ pub(super) async fn set(view: &View, plan: &mut Plan) -> Result<Step> {
     let secret = client.get_file(request).await?.into_inner().file.unwrap_or_default();
     let newest = secret.versions.last().map_or(0, |version| version.number);
     let services = view.services().await?;
+    let mut volumes = if_allowed(view.volumes().await)?;
+    volumes.retain(|volume| volume.options.get("backup-secret") == Some(&secret.name));
     let stack = stack_in(&secret.labels);
     let is_this =
         |file: &&v1::ServiceFile| file.kind == kind && [&secret.name, &secret.id].contains(&&file.source);
     plan.basis = format!("{}-{newest}", secret.id);
-    plan.summary = format!(
-        "Stores the value as version {}. Routes and backups that name the secret use it at once.",
-        newest + 1
-    );
+    plan.summary =
+        format!("Stores the value as version {}. Routes that name the secret use it at once.", newest + 1);
     plan.details = html! {
         @for spec in services.iter().map(spec) {
             @match spec.container.iter().flat_map(|it| &it.files).filter(is_this).map(|file| file.version).min() {
@@ -37,9 +37,15 @@ pub(super) async fn set(view: &View, plan: &mut Plan) -> Result<Step> {
                 None => {},
             }
         }
+        @for volume in &volumes {
+            p.notice.warn {
+                "The backups of volume " (volume.name) " use it at once, also after a deploy, and fail if it has another "
+                "RESTIC_PASSWORD. Change that with ctl backup password."
+            }
+        }
         @if stack.is_empty() { p.muted { "No Compose file sets this secret, so deploys keep the new value." } } @else {
             p.notice.warn {
-                "The Compose file of stack " (stack) " sets this secret, and the next deploy applies the file's value again. "
+                "The Compose file of stack " (stack) " sets this secret, and the next deploy gives services and routes the file's value. "
                 "Change it there, or use an external secret to change it here."
             }
         }

@@ -186,7 +186,7 @@ pub(super) async fn promote(view: &View, plan: &mut Plan) -> Result<Step> {
         service.spec_version,
         format::image(image(&service))
     );
-    plan.details = html! { @for line in &explained.get_ref().scaling { p.notice.idle { (line) } } };
+    plan.details = html! { @for line in &explained.get_ref().scaling { p.muted { (line) } } };
     plan.command = view.ctl(&["service", "promote", name]);
     Ok(Step::call(
         async move { client.promote_service(v1::PromoteServiceRequest { service: service.id }).await },

@@ -49,7 +49,7 @@ pub(super) async fn undelete(view: &View, plan: &mut Plan) -> Result<Step> {
     let name = volume.name;
     let mut replaced = view.volumes().await?;
     replaced.retain(|known| known.name == name);
-    plan.summary = format!("Makes this data volume {name} again, on node {node}.");
+    plan.summary = format!("Brings volume {name} back from the trash of node {node}.");
     plan.basis = digest((&node, replaced.first().map(|known| known.epoch)));
     plan.is_destructive = !replaced.is_empty();
     plan.details = html! {
@@ -113,7 +113,7 @@ pub(super) async fn resize(view: &View, plan: &mut Plan) -> Result<Step> {
         format::size(size_bytes)
     );
     plan.details = html! {
-        @if !volume.owner.is_empty() { p.muted { "Write the new size into the Compose file of stack " (volume.owner) " too." } }
+        @if !volume.owner.is_empty() { p.muted { "Deploys of stack " (volume.owner) " keep the larger size." } }
     };
     plan.basis = volume.size_bytes.to_string();
     plan.command = view.ctl(&["volume", "resize", &volume.name, size]);

@@ -38,7 +38,7 @@ pub(super) async fn show(view: &View, volume: &str) -> Result<Page> {
             false => status,
         })?;
     let node = view.url.get("node");
-    let place = html! { @if !node.is_empty() { span.muted { "on node " (ui::link("nodes", node)) } } };
+    let place = html! { @if !node.is_empty() { span.muted { "on node " (node) } } };
     Ok(Page::new(volume, html! {}, vec![content]).with_state(place))
 }
 

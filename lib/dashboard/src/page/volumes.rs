@@ -141,7 +141,9 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
 pub(super) async fn trash(view: &View) -> Result<Page> {
     let trash::Trash { entries, warnings } = trash::list(view).await?;
     let controls = html! {
-        (list::filter(&view.url)) @if !entries.is_empty() { (action::EMPTY_TRASH.button(view, "", "")) }
+        (list::filter(&view.url))
+        // It would delete more than a filter shows.
+        @if !entries.is_empty() && view.url.get("q").is_empty() { (action::EMPTY_TRASH.button(view, "", "")) }
     };
     let listing = Listing::new(&view.url, entries, |it| format!("{} {}", it.volume.name, it.node));
     let headings = html! {
