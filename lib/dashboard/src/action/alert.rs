@@ -15,7 +15,7 @@ const HOURS: [(u64, &str); 5] =
 const MAX_FINDINGS: usize = 10;
 
 fn alerts(check: &str, object: &str, stack: &str) -> String {
-    let which = if check.is_empty() { "all alerts".to_owned() } else { format!("the alert {check}") };
+    let which = if check.is_empty() { "all alerts".to_owned() } else { format!("the alert “{check}”") };
     match (object, stack) {
         ("", "") => format!("{which} of the whole cluster"),
         ("", _) => format!("{which} of stack {stack}"),
