@@ -119,6 +119,7 @@ async function withGitea() {
   );
 
   await tab.go("/services/shop_db");
+  await tab.follow("tr:has-text('running') a", "shop_db.1");
   const terminal = await tab.openTerminal();
   ctl("user rm dora");
   await tab.sees("h1", "Log in");
@@ -132,6 +133,7 @@ async function withOidcProvider() {
   await tab.isLive();
   await restoreBackup(tab, "shop");
   await tab.go("/services/shop_db");
+  await tab.follow("tr:has-text('running') a", "shop_db.1");
   const terminal = await tab.openTerminal();
   const cookies = await tab.page.context().cookies(DASHBOARD);
   await tab.page.click("#logout");

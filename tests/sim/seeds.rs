@@ -26,6 +26,7 @@ fn clusters_keep_every_rule() {
         "one-off commands",
         "volumes moved",
         "messages about alerts",
+        "deploys of a team",
     ];
     for judged in common {
         assert!(text(&output).contains(judged), "no {judged}:\n{}", text(&output));

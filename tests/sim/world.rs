@@ -295,6 +295,7 @@ impl World {
             }
         }
         commands.extend(crate::member::alert::settings(at));
+        commands.push(crate::member::stack::team(at));
         for command in commands {
             self.propose(leader, &command, Purpose::Decision)?;
         }

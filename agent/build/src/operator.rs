@@ -61,7 +61,9 @@ impl Operator {
                 return Err(needs_admin("pushing from a node"));
             }
             let is_stored = matches!(exporter.r#type.as_str(), "image" | "moby");
-            if is_stored && exporter.attrs.remove("name").is_some() && !options.is_on(buildkit::OPTIONAL_TAGS)
+            if is_stored
+                && exporter.attrs.remove("name").is_some_and(|name| !name.is_empty())
+                && !options.is_on(buildkit::OPTIONAL_TAGS)
             {
                 return Err(needs_admin("tagging an image on a node"));
             }

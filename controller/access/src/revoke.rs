@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_consensus::store::Store;
 use controller_core::{State, User, access};
 use futures::future::{self, Either};
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::{Body as _, Frame};
 use proto::v1::ErrorReason;
@@ -84,7 +85,7 @@ impl Rights {
     /// Drops what the client sends after that, also if it does not read the response. An end of the body would look as if
     /// the client had finished.
     pub(crate) fn limit_request(self, body: Body) -> Body {
-        let frames = BodyStream::new(body).then(move |frame| match self.check() {
+        let frames = frames_of(body).then(move |frame| match self.check() {
             Ok(()) => Either::Left(future::ready(frame)),
             Err(status) => Either::Right(tokio::time::sleep(2 * CHECK_INTERVAL).map(|()| Err(status))),
         });
@@ -96,7 +97,7 @@ impl Rights {
         if body.is_end_stream() {
             return body;
         }
-        let frames = stream::unfold(Some((self.lost().boxed(), BodyStream::new(body))), async |open| {
+        let frames = stream::unfold(Some((self.lost().boxed(), frames_of(body))), async |open| {
             let (lost, mut frames) = open?;
             match future::select(lost, frames.next()).await {
                 Either::Right((frame, lost)) => Some((frame?, Some((lost, frames)))),
@@ -108,4 +109,11 @@ impl Rights {
         });
         Body::new(StreamBody::new(frames.fuse()))
     }
+}
+
+/// Without the empty frame that often ends a body. Passed on, it would no longer be the last, and HTTP/2 peers close a
+/// connection after a hundred such frames.
+fn frames_of(body: Body) -> impl Stream<Item = Result<Frame<Bytes>, Status>> + Unpin {
+    BodyStream::new(body)
+        .try_filter(|frame| future::ready(frame.data_ref().is_none_or(|data| !data.is_empty())))
 }

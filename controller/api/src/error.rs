@@ -163,7 +163,7 @@ fn refused(refusal: &Refusal) -> Status {
         }
         Refusal::Stale { .. } | Refusal::StackBusy { .. } => Status::aborted(text),
         Refusal::NotFound { .. } | Refusal::NoRevision { .. } => Status::not_found(text),
-        Refusal::NotAllowed { .. } => audited(Status::permission_denied(text)),
+        Refusal::NotAllowed { .. } | Refusal::OverQuota(_) => audited(Status::permission_denied(text)),
         Refusal::TokenUnknown | Refusal::NotAdmitted { .. } => Status::permission_denied(text),
         Refusal::PlanOutdated => Status::internal(text),
     }

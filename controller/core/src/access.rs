@@ -98,7 +98,7 @@ impl Verdict<'_> {
                     if stacks.is_empty() { "none".to_owned() } else { stacks.join(", ") }
                 )
             }
-            Self::OtherService => format!("the user may only change services {}", user.services.join(", ")),
+            Self::OtherService => format!("the user may change only services {}", user.services.join(", ")),
         }
     }
 }

@@ -31,7 +31,8 @@ impl fmt::Display for Violation {
 pub fn check(state: &State) -> Vec<Violation> {
     let mut found = Vec::new();
     let of_services = [slots, places, owners, revisions, updates, logins, files];
-    for rule in [names, network::check, commitments, generic::check].into_iter().chain(of_services) {
+    for rule in [names, sessions, network::check, commitments, generic::check].into_iter().chain(of_services)
+    {
         rule(state, &mut found);
     }
     for index in state.broken_indexes() {
@@ -53,6 +54,12 @@ fn names(state: &State, found: &mut Found) {
         if state.service_by_name(&service.spec.name).is_none_or(|named| named.id != service.id) {
             found.push(Violation { rule, subject: format!("service {}", service.spec.name) });
         }
+    }
+}
+
+fn sessions(state: &State, found: &mut Found) {
+    for (id, _) in state.sign_on.sessions.iter().filter(|(_, session)| state.user(&session.user).is_none()) {
+        found.push(Violation { rule: "a session ends with its user", subject: id.clone() });
     }
 }
 

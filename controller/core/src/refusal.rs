@@ -177,6 +177,9 @@ pub enum Refusal {
         /// Its number.
         number: u64,
     },
+    /// A team would exceed its quota.
+    #[error("{0}")]
+    OverQuota(String),
     /// The user may not do that.
     #[error("user {user} may not change {object}; an administrator can see why with `ctl user can`")]
     NotAllowed {

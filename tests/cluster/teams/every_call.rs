@@ -49,6 +49,9 @@ const SNAPSHOT: &str = "ctl service inspect marked_db; ctl service ls -q; ctl se
 /// The other team's objects whose names are not known beforehand.
 struct Planted {
     container: String,
+    exited: String,
+    /// A tag on the node.
+    image: String,
     task: String,
     trash_key: String,
 }
@@ -57,6 +60,9 @@ impl Planted {
     /// What a text field is given.
     fn text(&self, rpc: &Rpc, field: &str) -> &str {
         match (field, rpc.object) {
+            // Of a running container, its answer would never come.
+            ("container", _) if rpc.method() == "WaitContainer" => &self.exited,
+            ("image", _) if rpc.is_forwarded_to_node() => &self.image,
             ("container" | "containers", _) => &self.container,
             ("task" | "id", _) => &self.task,
             ("keys" | "from", _) => &self.trash_key,
@@ -142,12 +148,7 @@ async fn call(channel: Channel, rpc: &Rpc, message: Vec<u8>) -> Outcome {
         .header("roadstead-node", "n0");
     let mut said = String::new();
     let read = async {
-        let response = channel.oneshot(request.body(body).unwrap());
-        // These wait for a container's end and for a build.
-        let patience =
-            if ["WaitContainer", "Status"].contains(&rpc.method()) { 3 * SILENCE } else { Duration::MAX };
-        let Ok(response) = tokio::time::timeout(patience, response).await else { return Ok(()) };
-        let response = response.unwrap();
+        let response = channel.oneshot(request.body(body).unwrap()).await.unwrap();
         Status::from_header_map(response.headers()).map_or(Ok(()), Err)?;
         let mut messages = frames::of_response(response.into_body(), 64 << 20).take(100);
         while let Ok(Some(message)) = tokio::time::timeout(SILENCE, messages.next()).await {
@@ -193,7 +194,7 @@ fn fault(user: &str, rpc: &Rpc, outcomes: &[Outcome]) -> Option<&'static str> {
     let shows = |marker| outcomes.iter().any(|outcome| outcome.said.contains(marker));
     let is_exempt = rpc.path != "/roadstead.v1.Exec/Session"
         && WITHOUT_OWNER.iter().any(|(_, calls)| calls.split(' ').any(|name| name == rpc.method()));
-    let is_build = rpc.object == Object::Build && is_exempt && user == "team";
+    let is_build = rpc.object == Object::Build && is_exempt && user != "viewer";
     let is_covered = match user {
         _ if !rpc.is_offered_by(Daemon::Controller) => all(Code::Unimplemented),
         // A certificate makes no difference to them.
@@ -217,8 +218,12 @@ fn no_call_changes_or_shows_another_teams_objects() {
         shell.run("ctl user create removed --role admin --out removed; ctl user rm removed; ctl user create env --allow env --out env");
         shell.run("ctl volume backup marked_data; ctl volume clone marked_data marked_old; ctl volume rm marked_old");
         shell.run("ctl alert silence --for 1h --stack marked; ctl registry token create marked_token --repository marked");
+        shell.run("ctl service update --force marked_db");
         let planted = Planted {
             container: shell.run("on n0 ps -q"),
+            exited: shell.run("on n0 ps -aq -f status=exited | head -1"),
+            image: shell
+                .run("on n0 tag $(on n0 inspect -f {{.Image}} $(on n0 ps -q)) marked-db; echo marked-db"),
             task: cluster.running("marked_db")[0]["id"].as_str().unwrap().to_owned(),
             trash_key: shell.run("ctl volume trash -o json | jq -er '.[0].key'"),
         };

@@ -59,7 +59,7 @@ fn a_job_deploys_and_pushes_without_a_stored_key_and_a_wrong_token_is_told_why()
             "{name: shop, services: {web: {image: 'registry.test/shop/web:1', stop_signal: KILL}}}",
         );
         shell.run("image 1 $R/shop/web:1; as job deploy --yes");
-        shell.fails("image 1 $R/blog/web:1", "access to blog/web");
+        shell.fails("image 1 $R/blog/web:1", "403 Forbidden");
         denied(shell, "as job user renew", "cannot be renewed");
         shell.run("cp -r .docker copied; as job context logout");
         denied(shell, "as job stack ls", "ctl context login");

@@ -11,7 +11,7 @@ fn a_lost_right_ends_shells_streams_and_tokens_also_through_a_follower() {
     let lan = Lan::new();
     let dir = crate::scratch();
     let hosts = lan.hosts(3);
-    let mut cluster = Cluster::builder(&hosts[..1], dir.path()).controllers(&hosts[..2]).registry().start();
+    let cluster = Cluster::builder(&hosts[..1], dir.path()).controllers(&hosts[..2]).registry().start();
     let follower = 1 - cluster.controllers.leader();
     cluster.controllers.ask_only(Some(follower));
     let shell = Shell::new(&hosts[2], &hosts[..1], dir.path());
@@ -33,7 +33,7 @@ fn a_lost_right_ends_shells_streams_and_tokens_also_through_a_follower() {
     }
     in_background("log", "as removed logs --follow shop_db.1", "early");
     in_background("events", "as removed events --node n0 --since 1h", "start");
-    shell.run("ctl registry token create push --user demoted --access push --repository '*' | crane auth login $R -u x --password-stdin; image 1 $R/a:1");
+    shell.run("ctl registry token create push --user demoted --access push --repository '*' | crane auth login $R -u x --password-stdin; image 1 $R/app:1");
 
     shell.run("ctl user stacks kept --add blog; ctl user stacks moved --remove shop; ctl user rm removed");
     shell.says("ctl user role demoted viewer", "revoked the registry token push");
@@ -43,9 +43,9 @@ fn a_lost_right_ends_shells_streams_and_tokens_also_through_a_follower() {
             "grep -E 'was removed|permissions have changed' {name}.out; ! grep 'ended 0' {name}.out"
         ));
     }
-    shell.fails("image 2 $R/a:2", "revoked");
+    shell.fails("crane manifest $R/app:1", "revoked");
     shell.until("echo shells=$(ctl exec shop_db.1 ps -o args | grep -c trap).", "shells=1.");
-    shell.run("ctl exec shop_db.1 touch /go");
+    shell.run("ctl exec shop_db.1 mkdir /go");
     shell.until("xargs <kept.out", "open kept ended 0");
     assert_eq!(shell.run("as moved service ls -q"), "", "the last stack leaves none, not all");
 

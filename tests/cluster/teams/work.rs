@@ -39,7 +39,7 @@ fn a_team_builds_deploys_enters_restores_and_removes_its_stack() {
         shell.until("as team exec shop_web.1 cat /run/secrets/token", "two");
 
         shell.run("echo precious >orders; as team cp orders shop_web.1:/data/; as team stack backup shop");
-        shell.run("as team exec shop_web.1 rm /data/orders; as team stack restore shop");
+        shell.run("as team exec shop_web.1 busybox rm /data/orders; as team stack restore shop");
         shell.until("as team exec shop_web.1 cat /data/orders", "precious");
         shell.run("as team stack rm --volumes --force shop; as team volume undelete --stack shop; as team deploy --yes");
         shell.says("as team exec shop_web.1 cat /data/orders", "precious");
@@ -50,8 +50,8 @@ fn a_team_builds_deploys_enters_restores_and_removes_its_stack() {
         );
 
         shell.run("as team deploy --yes -p shop-pr-1");
-        shell.fails("as team stack plan -p shop-pr-2", "their quota is 150 MiB");
-        shell.fails("as team service scale shop_web=2", "their quota is 150 MiB");
+        denied(shell, "as team stack plan -p shop-pr-2", "their quota is 150 MiB");
+        denied(shell, "as team service scale shop_web=2", "their quota is 150 MiB");
         denied(shell, "as team deploy --yes -p shop_eu", "stack shop_eu");
         shell.run("ctl user stacks team --add shop=viewer");
         denied(shell, "as team exec shop_web.1 true", "needs the role operator in stack shop");

@@ -48,6 +48,17 @@ impl Stacks {
                 self.served.extend(serving.map(|task| task.id.to_string()));
                 Ok(())
             }
+            Command::By { command, .. }
+                if after.audit().next().is_some_and(|entry| entry.refused.is_empty()) =>
+            {
+                self.count("deploys of a team");
+                self.applied(before, after, command)
+            }
+            Command::By { .. }
+                if !before.stacks().eq(after.stacks()) || !before.services().eq(after.services()) =>
+            {
+                Err(Broken::new(ENDS, "a deploy that its user was refused has changed the stack".to_owned()))
+            }
             Command::Plan(_) => {
                 self.follow_updates(after);
                 Ok(())

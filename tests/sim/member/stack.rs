@@ -9,8 +9,8 @@ use controller_core::rollout::step::{self, Deployer};
 use controller_core::rollout::{self, handover};
 use controller_core::volume::survey::{self, Answers, Found};
 use controller_core::{
-    Command, Ids, Login, Refusal, Service, ServiceId, StackContent, StackRevision, StackService, StackState,
-    StackStep, State, Timestamp, try_apply,
+    Command, Ids, Login, Quota, Refusal, Service, ServiceId, StackContent, StackRevision, StackService,
+    StackState, StackStep, State, Timestamp, User, UserRole, try_apply,
 };
 
 use super::{Coming, Purpose};
@@ -19,6 +19,15 @@ use crate::host::session::description;
 use crate::network::Place;
 use crate::people::stack::StackChange;
 use crate::world::{Broken, World};
+
+/// The user who deploys the stack `shop`. Its largest revisions are over the quota.
+pub(crate) fn team(at: Timestamp) -> Command {
+    let stacks = Some([("shop".to_owned(), UserRole::Operator)].into());
+    let quota = Some(Quota { tasks: 5, ..Quota::default() });
+    Command::CreateUser {
+        user: User { stacks, quota, ..User::new(Ids::new(0).user(), "shop", UserRole::Operator, at) },
+    }
+}
 
 /// No registry asks for a login here.
 struct Anonymous<'a>(&'a mut Ids);
@@ -162,7 +171,11 @@ fn plan(
     let locate = (!volumes.is_empty()).then_some(Command::LocateVolumes { volumes });
     let begin =
         StackStep::Begin { revision: Box::new(revision), before: Arc::new(live(state, name)), pending };
-    Ok((command(begin, setup), locate))
+    let mut command = command(begin, setup);
+    if let Some(user) = state.user_by_name(name) {
+        command = Command::By { user: user.id.to_string(), command: Box::new(command), at };
+    }
+    Ok((command, locate))
 }
 
 /// Deploys on a copy of the state, and returns the services that change.

@@ -106,17 +106,16 @@ fn sees(scope: &Scope<'_>, kind: &str, name: &str) -> bool {
 }
 
 fn sees_repository(scope: &Scope<'_>, name: &str) -> bool {
-    scope.state.may_access_repository(scope.user, name, Access::Pull)
+    scope.state.may_access_repository(scope.user, without_host(scope, name), Access::Pull)
 }
 
-/// With or without the registry's host.
+fn without_host<'a>(scope: &Scope<'_>, name: &'a str) -> &'a str {
+    name.strip_prefix(&format!("{}/", scope.state.registry().settings.host)).unwrap_or(name)
+}
+
 fn pushed_image(scope: &Scope<'_>, name: &str) -> Checked {
-    let host = format!("{}/", scope.state.registry().settings.host);
-    scope.object(&Object::named(
-        scope.state,
-        Kind::Image,
-        &format!("{host}{}", name.strip_prefix(&host).unwrap_or(name)),
-    ))
+    let reference = format!("{}/{}", scope.state.registry().settings.host, without_host(scope, name));
+    scope.object(&Object { name, ..Object::named(scope.state, Kind::Image, &reference) })
 }
 
 fn findings(scope: &Scope<'_>, findings: &mut Vec<v1::Finding>) {

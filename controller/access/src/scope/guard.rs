@@ -120,7 +120,9 @@ impl<'a> Scope<'a> {
         self.object(&Object::stack(name))
     }
 
+    /// Names of volumes become parts of paths, where `shop_a/../b` would be another's.
     pub(super) fn volume(&self, name: &str) -> Checked {
+        self.refuse_if(name.contains('/'), "name a volume by a path")?;
         self.object(&Object::named(self.state, Kind::Volume, name))
     }
 

@@ -226,6 +226,9 @@ fn logs(scope: &Scope<'_>, request: &mut v1::ServiceLogsRequest) -> Checked {
 fn change_stack(scope: &Scope<'_>, change: &v1::StackChange) -> Checked {
     scope.stack(&change.stack)?;
     let Some(v1::stack_change::To::Deploy(spec)) = &change.to else { return Ok(()) };
+    for service in spec.services.iter().flat_map(|service| &service.spec) {
+        scope.object(&Object::named(scope.state, Kind::Service, &service.name))?;
+    }
     let mut named: Vec<(Kind, &String)> =
         spec.networks.iter().map(|network| (Kind::Network, &network.name)).collect();
     for file in &spec.files {

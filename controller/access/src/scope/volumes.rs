@@ -137,6 +137,7 @@ fn origin(scope: &Scope<'_>, origin: &mut v1::VolumeOrigin) -> Checked {
         !origin.repository.is_empty() || !origin.secret.is_empty(),
         "read backups from another repository than the volume's own",
     )?;
+    scope.refuse_if(origin.snapshot.contains('/'), "name a snapshot by a path")?;
     scope.volume(&origin.volume)
 }
 

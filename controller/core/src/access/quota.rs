@@ -32,7 +32,7 @@ pub fn check(before: &State, after: &State, stack: &str) -> Result<(), Refusal> 
                     .is_some_and(|old| amount(old) == 0 && tasks(before, old) >= tasks(after, spec))
             };
             if let Some(spec) = new.values().find(|spec| amount(spec) == 0 && !was_unlimited(spec)) {
-                return Err(Refusal::Limit(format!(
+                return Err(Refusal::OverQuota(format!(
                     "service {} needs a limit for {name}, because its stack has a quota; set deploy.resources.limits.{name}",
                     spec.name
                 )));
@@ -44,7 +44,7 @@ pub fn check(before: &State, after: &State, stack: &str) -> Result<(), Refusal> 
                     .fold(0, u64::saturating_add)
             };
             if total(&new) > limit.max(total(&old)) {
-                return Err(Refusal::Limit(format!(
+                return Err(Refusal::OverQuota(format!(
                     "the stacks of user {} would have {}, and their quota is {}; use less, or ask an administrator (ctl user quota)",
                     user.name,
                     (resource.show)(total(&new)),

@@ -95,7 +95,7 @@ pub(super) const STEPS: &[Step] = &[
             "--context team volume restore VOLUME",
             "--context team volume rm --now --node NODE VOLUME",
             "--context team volume purge --all",
-            "--context team service run STACK_db rm -r /data",
+            "--context team service run STACK_db busybox rm -r /data",
         ],
     ),
     lines("verify", 1, &["volume verify VOLUME"]),

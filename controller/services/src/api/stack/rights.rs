@@ -32,7 +32,7 @@ pub(super) async fn check_volumes(
 /// Users of the whole cluster have no quota.
 pub(super) fn check_quota(trial: &Trial<'_>, live: &State, planned: &State) -> Result<(), ApiError> {
     if trial.caller.user(live).is_some_and(|user| user.stacks.is_some()) {
-        quota::check(live, planned, trial.stack)?;
+        quota::check(live, planned, trial.stack).map_err(|refusal| ApiError::Denied(refusal.to_string()))?;
     }
     Ok(())
 }
