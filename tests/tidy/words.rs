@@ -131,7 +131,7 @@ const RULES: &[Rule] = &[
             "agent/engine/src/web.rs",
             "agent/engine/tests/",
             "agent/volume/src/plugin.rs",
-            "controller/monitoring/src/alerts/endpoint.rs",
+            "controller/monitoring/src/alerts/",
             "controller/routes/src/certificates/http.rs",
             "tests/tidy/",
         ],

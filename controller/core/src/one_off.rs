@@ -18,7 +18,7 @@ use container_spec::task::{DOCKER_DEFAULTS_LABEL, ONE_OFF_LABEL, ONE_OFF_START_L
 use crate::ids::ServiceId;
 use crate::object::{STACK_LABEL, Service, Task, is_of_stack};
 use crate::resources::Resources;
-use crate::spec::container::is_one_off;
+use crate::spec::container::{ORIGIN_STACK_LABEL, is_one_off};
 use crate::spec::{
     ContainerSpec, EndpointMode, Logging, Mode, RestartCondition, RestartPolicy, ServiceNetwork, ServiceSpec,
 };
@@ -107,6 +107,7 @@ fn container(origin: &Service, overrides: &ContainerSpec) -> ContainerSpec {
     let mut container = origin.spec.container.clone();
     // Proxies such as Traefik send traffic to containers by their labels.
     container.labels.retain(|key, _| key == STACK_LABEL || key == DOCKER_DEFAULTS_LABEL);
+    container.labels.insert(ORIGIN_STACK_LABEL.to_owned(), origin.stack().unwrap_or_default().to_owned());
     container.labels.insert(ONE_OFF_LABEL.to_owned(), origin.spec.name.clone());
     // The node with the data may have room for the service's reservation only once.
     container.reservations = Resources::default();

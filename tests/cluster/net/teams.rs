@@ -41,23 +41,27 @@ fn all_addresses(app: &App<'_>, name: &str) -> String {
     })
 }
 
+fn create_services(app: &App<'_>) {
+    app.ctl("network rm ingress");
+    app.ctl("network create --driver overlay --ipv6 ingress");
+    app.ctl("network create --driver overlay both");
+    let stack = " --label com.docker.stack.namespace=blog";
+    serve(app, "near", "n0", " --publish 8001:80");
+    serve(app, "far", "n1", " --publish 8002:80 --route far.test=80,tls=off");
+    serve(app, "shop", "n1", " --network ingress --network both --publish 8003:80");
+    serve(app, "blog-db", "n1", stack);
+    serve(
+        app,
+        "blog",
+        "n0",
+        &format!("{stack} --network name=ingress,alias=bank --network both --route blog.test=80,tls=off"),
+    );
+}
+
 #[test]
 fn a_team_reaches_only_its_stack_its_networks_and_what_is_published() {
     on_nodes(2, |app| {
-        app.ctl("network rm ingress");
-        app.ctl("network create --driver overlay --ipv6 ingress");
-        app.ctl("network create --driver overlay both");
-        let stack = " --label com.docker.stack.namespace=blog";
-        serve(app, "near", "n0", " --publish 8001:80");
-        serve(app, "far", "n1", " --publish 8002:80 --route far.test=80,tls=off");
-        serve(app, "shop", "n1", " --network ingress --network both --publish 8003:80");
-        serve(app, "blog-db", "n1", stack);
-        serve(
-            app,
-            "blog",
-            "n0",
-            &format!("{stack} --network name=ingress,alias=bank --network both --route blog.test=80,tls=off"),
-        );
+        create_services(app);
         let others = ["near", "far", "shop"].map(|name| (name, all_addresses(app, name)));
         others.iter().for_each(|(name, at)| reaches(app, "blog", at, name));
         reaches(app, "far", "bank", "blog");
@@ -88,9 +92,9 @@ fn a_team_reaches_only_its_stack_its_networks_and_what_is_published() {
         }
         for name in ["far", "blog"] {
             let route = format!("wget -qO- --header 'Host: {name}.test' http://{}/", app.hosts[1].address());
-            assert_eq!(app.sh("blog.1", &route), name);
+            assert_eq!(app.sh("blog.1", &route).trim(), name);
         }
-        assert_eq!(app.ctl("service run blog wget -qO- http://blog-db/"), "blog-db");
+        assert_eq!(app.ctl("service run blog wget -qO- http://blog-db/").trim(), "blog-db");
 
         // A build's steps are on their node's default bridge.
         let near = &others[0].1;

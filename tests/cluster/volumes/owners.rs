@@ -114,7 +114,7 @@ fn a_refused_service_adopts_no_volume() {
         app.refused(&format!("service create --name taken {rest}"), "taken");
         assert_eq!(app.ctl("events --cluster --since 1h --filter type=volume --output json"), "");
         app.ctl(&format!("service create --name free {rest}"));
-        assert_eq!(app.sh("free.1", "ls /data"), "file");
+        assert_eq!(app.sh("free.1", "ls /data"), "file\n");
         assert!(
             app.ctl("events --cluster --since 1h --filter type=volume").contains("became a cluster volume")
         );

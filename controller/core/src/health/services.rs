@@ -298,7 +298,7 @@ fn check_compose_promises(report: &mut Report<'_>, service: &Service) {
     if service.spec.affinity.group == *name
         && crate::volume::colocation::volumes(report.state, &service.spec).is_none()
     {
-        report.add(Finding { summary: format!("service {name} and those that need its node run apart, because their data is on several nodes"), command: "ctl volume ls --cluster".to_owned(), ..warning("colocation", "service", name) });
+        report.add(Finding { summary: format!("service {name} and those that need its node run apart, because their data is on several nodes"), command: "ctl volume ls --all-nodes".to_owned(), ..warning("colocation", "service", name) });
     }
 }
 

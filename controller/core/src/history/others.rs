@@ -43,7 +43,7 @@ pub(super) fn records(before: &Before, state: &State, command: &Command, changes
                 let stack =
                     crate::health::stack_of(state, "route", &record.name).unwrap_or_default().to_owned();
                 record.with("stack", &stack)
-            }))
+            }));
         }
         Command::ChangeAlerts { change, .. } => records.extend(alerts(&before.alerting, change)),
         _ => {}

@@ -94,6 +94,9 @@ pub fn is_one_off(container: &ContainerSpec) -> bool {
     container.labels.contains_key(ONE_OFF_LABEL)
 }
 
+/// On the container of a one-off job, which cannot be changed: the stack of its origin; empty: none.
+pub(crate) const ORIGIN_STACK_LABEL: &str = "roadstead.one-off.stack";
+
 /// Characters of the origin's name that fit into a DNS label beside the suffix.
 const MAX_ORIGIN_NAME: usize = 52;
 

@@ -4,6 +4,7 @@ use container_spec::task::ONE_OFF_LABEL;
 
 use super::State;
 use crate::object::{STACK_LABEL, Service};
+use crate::spec::container::{ORIGIN_STACK_LABEL, one_off_name};
 
 impl State {
     /// Whether a restricted user may change the service.
@@ -19,11 +20,15 @@ impl State {
 }
 
 impl Service {
-    /// The name of its stack. A one-off command has that label only on its container.
+    /// The name of its stack. That of a one-off command is its origin's.
     #[must_use]
     pub fn stack(&self) -> Option<&str> {
-        let labels = if self.origin().is_some() { &self.spec.container.labels } else { &self.spec.labels };
-        labels.get(STACK_LABEL).map(String::as_str).filter(|name| !name.is_empty())
+        let of_container = &self.spec.container.labels;
+        let label = match self.origin() {
+            Some(_) => of_container.get(ORIGIN_STACK_LABEL).or_else(|| of_container.get(STACK_LABEL)),
+            None => self.spec.labels.get(STACK_LABEL),
+        };
+        label.map(String::as_str).filter(|name| !name.is_empty())
     }
 
     /// The same for services that reach each other on the ingress network even if they are a team's: those of a stack,
@@ -38,6 +43,6 @@ impl Service {
     /// Of a one-off command. Users can set the label, but cannot know the ID that is part of such a name.
     fn origin(&self) -> Option<&str> {
         let origin = self.spec.container.labels.get(ONE_OFF_LABEL)?;
-        (self.spec.name == crate::spec::container::one_off_name(origin, &self.id)).then_some(origin)
+        (self.spec.name == one_off_name(origin, &self.id)).then_some(origin)
     }
 }
