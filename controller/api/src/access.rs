@@ -165,9 +165,11 @@ fn check_labels(state: &State, user: &User, spec: &ServiceSpec) -> Result<(), Ap
         .iter()
         .filter(|mount| current.is_none_or(|old| !old.options.mounts.contains(mount)));
     let mut all = new_mounts.map(|mount| &mount.volume.labels).chain([&spec.labels, &spec.container.labels]);
-    if all.any(|labels| {
-        labels.contains_key(SLOT_LABEL) || labels.get(STACK_LABEL).is_some_and(|stack| !is_own(stack))
-    }) {
+    if !object.stack.is_empty() && !is_own(object.stack)
+        || all.any(|labels| {
+            labels.contains_key(SLOT_LABEL) || labels.get(STACK_LABEL).is_some_and(|stack| !is_own(stack))
+        })
+    {
         return Err(ApiError::Denied(format!(
             "user {} may not label {object} or its volumes as part of another stack; remove the label {STACK_LABEL} or {SLOT_LABEL}",
             user.name

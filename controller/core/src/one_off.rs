@@ -18,14 +18,16 @@ use container_spec::task::{DOCKER_DEFAULTS_LABEL, ONE_OFF_LABEL, ONE_OFF_START_L
 use crate::ids::ServiceId;
 use crate::object::{STACK_LABEL, Service, Task, is_of_stack};
 use crate::resources::Resources;
-use crate::spec::container::is_one_off;
+use crate::spec::container::{ORIGIN_STACK_LABEL, is_one_off};
 use crate::spec::{
     ContainerSpec, EndpointMode, Logging, Mode, RestartCondition, RestartPolicy, ServiceNetwork, ServiceSpec,
 };
 use crate::state::State;
 
 pub use self::place::{Place, place, slot_volumes};
-pub use crate::spec::container::one_off_name as name;
+
+/// Characters of the origin's name that fit into a DNS label beside the suffix.
+const MAX_ORIGIN_NAME: usize = 52;
 
 /// What the caller sets for one run. Empty fields of the container keep the origin's values.
 #[derive(Clone, Debug, Default)]
@@ -53,6 +55,12 @@ pub(crate) fn of_stack<'a>(state: &'a State, stack: &'a str) -> impl Iterator<It
     state.services().map(AsRef::as_ref).filter(move |service| {
         is_one_off(&service.spec.container) && is_of_stack(&service.spec.container.labels, stack)
     })
+}
+
+/// The name of the job with this ID: `web-run-k2v7c0`.
+#[must_use]
+pub fn name(origin: &str, id: &ServiceId) -> String {
+    format!("{origin:.MAX_ORIGIN_NAME$}-run-{:.6}", id.as_str())
 }
 
 /// The job that runs one command with the settings of `origin`, without its ports, routes, aliases and health check.
@@ -107,6 +115,7 @@ fn container(origin: &Service, overrides: &ContainerSpec) -> ContainerSpec {
     let mut container = origin.spec.container.clone();
     // Proxies such as Traefik send traffic to containers by their labels.
     container.labels.retain(|key, _| key == STACK_LABEL || key == DOCKER_DEFAULTS_LABEL);
+    container.labels.insert(ORIGIN_STACK_LABEL.to_owned(), origin.spec.stack().to_owned());
     container.labels.insert(ONE_OFF_LABEL.to_owned(), origin.spec.name.clone());
     // The node with the data may have room for the service's reservation only once.
     container.reservations = Resources::default();

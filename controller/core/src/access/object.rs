@@ -108,11 +108,10 @@ impl<'a> Object<'a> {
         Self { kind: Kind::Stack, name, stack: name }
     }
 
-    /// A service. The job of a one-off command has the stack's label only on its container.
+    /// A service.
     #[must_use]
     pub fn service(spec: &'a ServiceSpec) -> Self {
-        let label = spec.labels.get(STACK_LABEL).or(spec.container.labels.get(STACK_LABEL));
-        Self { kind: Kind::Service, name: &spec.name, stack: label.map_or("", String::as_str) }
+        Self { kind: Kind::Service, name: &spec.name, stack: spec.stack() }
     }
 
     /// The service of a task, also if it was removed.

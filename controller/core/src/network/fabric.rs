@@ -349,7 +349,7 @@ fn fabric_service(state: &State, id: &ServiceId) -> Option<(FabricService, BTree
             compose_name,
             may_sleep: spec.may_sleep(),
             is_team: state.is_team_service(service),
-            group: service.group(),
+            group: service.spec.stack().to_owned(),
         },
         places,
     ))

@@ -1,9 +1,9 @@
 //! Which services are a team's. Nodes keep the tasks of those from all others on the ingress network.
 
-use container_spec::task::ONE_OFF_LABEL;
-
 use super::State;
 use crate::object::{STACK_LABEL, Service, User, UserRole};
+use crate::spec::ServiceSpec;
+use crate::spec::container::ORIGIN_STACK_LABEL;
 
 impl State {
     /// Whether a user of some stacks may change the service, or could when it last changed.
@@ -32,26 +32,20 @@ fn is_operated_by(service: &Service, user: &User) -> bool {
     !operates("") && service.stack().is_some_and(operates)
 }
 
+impl ServiceSpec {
+    /// The name of its stack; empty: none. A one-off command has its origin's, but only on its container.
+    #[must_use]
+    pub fn stack(&self) -> &str {
+        let of_container =
+            || [ORIGIN_STACK_LABEL, STACK_LABEL].into_iter().find_map(|key| self.container.labels.get(key));
+        self.labels.get(STACK_LABEL).or_else(of_container).map_or("", String::as_str)
+    }
+}
+
 impl Service {
-    /// The name of its stack. A one-off command has that label only on its container.
+    /// The name of its stack, if it has one.
     #[must_use]
     pub fn stack(&self) -> Option<&str> {
-        let labels = if self.origin().is_some() { &self.spec.container.labels } else { &self.spec.labels };
-        labels.get(STACK_LABEL).map(String::as_str).filter(|name| !name.is_empty())
-    }
-
-    /// The same for services that reach each other on the ingress network even if they are a team's: those of a stack,
-    /// or else a service and its one-off commands.
-    pub(crate) fn group(&self) -> String {
-        match self.stack() {
-            Some(stack) => format!("stack {stack}"),
-            None => format!("service {}", self.origin().unwrap_or(&self.spec.name)),
-        }
-    }
-
-    /// Of a one-off command. Users can set the label, but cannot know the ID that is part of such a name.
-    fn origin(&self) -> Option<&str> {
-        let origin = self.spec.container.labels.get(ONE_OFF_LABEL)?;
-        (self.spec.name == crate::spec::container::one_off_name(origin, &self.id)).then_some(origin)
+        Some(self.spec.stack()).filter(|name| !name.is_empty())
     }
 }
