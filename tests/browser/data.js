@@ -67,8 +67,8 @@ async function files(admin) {
     await tab.go(`${root}&path=${path}`);
     await tab.sees("main", text);
   }
-  // An open page reads once, or it would fill the audit log. Controller c2 serves this one.
-  const countReads = () => readFileSync("c2.log", "utf8").match(/VolumeFiles\.ReadVolumeFile.*node n/g).length;
+  // An open page reads once, or it would fill the audit log.
+  const countReads = () => ctl("audit ls --limit 5000").match(/VolumeFiles\.ReadVolumeFile/g).length;
   const before = countReads();
   mkdirSync("folder");
   writeFileSync("folder/of-the-host", "");

@@ -270,7 +270,9 @@ async fn finish(
         && answer.headers_mut().insert(AUDITED, 1.into()).is_none()
     {
         let object = rpc.object.as_str_name().to_lowercase();
-        audit::refused(context, caller.id(), &audit::action(rpc), &object, status.message()).await;
+        let is_known = context.store.state().user_name(caller.id()).is_some();
+        let user = if is_known { caller.id().to_owned() } else { format!("(revoked {:.8})", caller.id()) };
+        audit::refused(context, &user, &audit::action(rpc), &object, status.message()).await;
     }
     answer
 }

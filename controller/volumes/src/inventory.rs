@@ -64,7 +64,9 @@ pub fn inventory(inventory: v1::Inventory) -> Inventory {
 pub fn trash(request: v1::ReportTrashRequest) -> Trash {
     let entries = request.entries.into_iter().filter(|entry| is_volume_name(&entry.key));
     let entry = |entry: v1::TrashEntry| {
-        Some((entry.key, DiskVolume { labels: BTreeMap::new(), ..disk_volume(entry.volume?)? }))
+        let mut volume = disk_volume(entry.volume?)?;
+        volume.labels.retain(|key, _| key == STACK_LABEL);
+        Some((entry.key, volume))
     };
     Trash {
         entries: entries.filter_map(entry).take(MAX_TRASH).collect(),

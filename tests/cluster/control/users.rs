@@ -58,16 +58,21 @@ fn a_user_may_do_what_the_role_says_until_removed_and_everything_is_noted() {
         .collect();
     let expected = [
         "admin remove user dora",
+        "dora renew own certificate",
         "dora update service web-1",
-        "admin update user dora (operator)",
+        "admin update user dora (operator) --service=web*",
         "dora update service web-1",
-        "admin update user dora (operator)",
-        "dora create service db (refused)",
+        "admin update user dora (operator) --service=web* mount=/etc",
         "dora create service web-1",
-        "admin update user dora (operator)",
+        "admin update user dora (operator) --service=web*",
         "admin create user dora (viewer)",
     ];
-    assert_eq!(entries, expected);
+    let (refusals, changes): (Vec<_>, Vec<_>) =
+        entries.into_iter().partition(|entry| entry.ends_with("(refused)"));
+    assert_eq!(changes, expected);
+    for refusal in ["(revoked ", "dora create service db", "dora Control.UpdateService"] {
+        assert_eq!(refusals.iter().filter(|entry| entry.starts_with(refusal)).count(), 1, "{refusals:?}");
+    }
 }
 
 /// An operator of some services asks for what would make root of the host.

@@ -111,10 +111,10 @@ impl Planted {
         message
     }
 
-    /// Calls that other projects define are only sent empty.
+    /// Calls that other projects define get a malformed one: an empty build would wait for its client.
     fn requests(&self, pool: &DescriptorPool, rpc: &Rpc) -> BTreeSet<Vec<u8>> {
         let mut all = BTreeSet::from([Vec::new()]);
-        let Some(service) = pool.get_service_by_name(rpc.service()) else { return all };
+        let Some(service) = pool.get_service_by_name(rpc.service()) else { return [vec![0xff]].into() };
         let kind = service.methods().find(|method| method.name() == rpc.method()).unwrap().input();
         all.insert(self.filled(rpc, &kind, 0).encode_to_vec());
         for field in kind.fields() {
@@ -150,13 +150,14 @@ async fn call(channel: Channel, rpc: &Rpc, message: Vec<u8>) -> Outcome {
     let read = async {
         let response = channel.oneshot(request.body(body).unwrap()).await.unwrap();
         Status::from_header_map(response.headers()).map_or(Ok(()), Err)?;
-        let mut messages = frames::of_response(response.into_body(), 64 << 20).take(100);
+        let mut messages = frames::of_response(response.into_body(), 64 << 20).take(20);
         while let Ok(Some(message)) = tokio::time::timeout(SILENCE, messages.next()).await {
             said += &String::from_utf8_lossy(&message?);
         }
         Ok::<_, Status>(())
     };
-    let status = read.await.err().unwrap_or(Status::ok(""));
+    let read = tokio::time::timeout(4 * crate::SOON, read).await.expect(rpc.path);
+    let status = read.err().unwrap_or(Status::ok(""));
     let words =
         status.message().split(' ').filter(|word| !sent.contains(word.trim_matches(['"', ':', ';', ','])));
     said.extend(words.flat_map(|word| [" ", word]));

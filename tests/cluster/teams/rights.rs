@@ -49,11 +49,7 @@ fn a_lost_right_ends_shells_streams_and_tokens_also_through_a_follower() {
     shell.until("xargs <kept.out", "open kept ended 0");
     assert_eq!(shell.run("as moved service ls -q"), "", "the last stack leaves none, not all");
 
-    denied(
-        &shell,
-        "as demoted exec shop_db.1 true",
-        "running a command in a container needs the role operator",
-    );
+    shell.fails("as demoted exec shop_db.1 true", "running a command in a container needs the role operator");
     shell.says("ctl audit ls --user demoted", "needs the role operator");
     shell.run("ctl audit ls --user kept | grep 'container shop_db.1.*: sh -c trap'");
 }

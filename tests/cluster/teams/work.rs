@@ -54,7 +54,7 @@ fn a_team_builds_deploys_enters_restores_and_removes_its_stack() {
         denied(shell, "as team service scale shop_web=2", "their quota is 150 MiB");
         denied(shell, "as team deploy --yes -p shop_eu", "stack shop_eu");
         shell.run("ctl user stacks team --add shop=viewer");
-        denied(shell, "as team exec shop_web.1 true", "needs the role operator in stack shop");
+        shell.fails("as team exec shop_web.1 true", "needs the role operator in stack shop");
         shell.run("as team stack logs shop; as team exec shop-pr-1_web.1 true");
     });
 }

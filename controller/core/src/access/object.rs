@@ -179,7 +179,7 @@ fn of_volume<'a>(state: &'a State, name: &'a str) -> Option<&'a str> {
             .any(|service| Object::service(&service.spec).stack != namespace(state, name))
     };
     known
-        .or_else(|| Some(labelled(&trash.find(|volume| volume.name == name)?.labels)))
+        .or_else(|| trash.find(|volume| volume.name == name)?.labels.get(STACK_LABEL).map(String::as_str))
         .or_else(|| is_mounted_by_others().then_some(""))
 }
 

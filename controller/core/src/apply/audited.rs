@@ -191,7 +191,12 @@ fn alert_deed(change: &AlertChange) -> AuditedAction {
         AlertChange::SetReceiver(receiver) => audited("set", format!("receiver {}", receiver.name)),
         AlertChange::RemoveReceiver(name) => audited("remove", format!("receiver {name}")),
         AlertChange::Silence(silence) => {
-            audited("silence", format!("alert {} of {}", or_all(&silence.check), or_all(&silence.object)))
+            let stack =
+                if silence.stack.is_empty() { String::new() } else { format!(" in stack {}", silence.stack) };
+            audited(
+                "silence",
+                format!("alert {} of {}{stack}", or_all(&silence.check), or_all(&silence.object)),
+            )
         }
         AlertChange::Unsilence(id) => audited("remove", format!("silence {id}")),
         _ => audited("change", "settings of alerts".to_owned()),

@@ -309,6 +309,8 @@ const EXAMPLES: &[Examples] = &[
         "# Send alerts to a Slack channel, and try it
          ctl alert receiver add team --type slack --url-file slack-url.txt
          ctl alert test team
+         # Mail the shop's alerts to its team
+         ctl alert receiver add shop --type mail --stack shop --url smtp://mail.example.com --from ops@example.com --to shop@example.com
          # Let an outside monitor notice when the whole cluster is gone
          ctl alert receiver add pulse --type heartbeat --url https://monitor.example.com/ping",
     ),
