@@ -196,11 +196,8 @@ mod tests {
             let driver_options = [("backup-to".to_owned(), place.to_owned())].into();
             Mount { driver: driver.to_owned(), driver_options, ..Mount::default() }
         };
-        let mut overlay = volume.clone();
-        overlay.driver_options.insert("type".into(), "overlay".into());
         let container = "container:db".to_owned();
         let table = [
-            (spec(Isolation::default(), vec![overlay]), "mount=/"),
             (spec(Isolation::default(), vec![bind("/srv/../etc/")]), "mount=/etc"),
             (
                 spec(Isolation::default(), vec![bind("/run/roadstead/docker.sock")]),
@@ -257,6 +254,15 @@ mod tests {
         }
         let devices = spec(Isolation { devices: Some(devices), ..Isolation::default() }, vec![]);
         assert_eq!(asked(&devices).len(), 3);
+    }
+
+    #[test]
+    fn an_overlay_volume_can_reach_any_folder() {
+        let driver_options = [("type", "overlay"), ("o", "lowerdir=/etc:/root"), ("device", "/srv")];
+        let driver_options = driver_options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let volume = Mount { kind: MountKind::Volume.into(), driver_options, ..Mount::default() };
+        let operator = user(UserRole::Operator, &["mount=/srv"]);
+        assert_eq!(refused(&spec(Isolation::default(), vec![volume]), &operator), ["mount=/"]);
     }
 
     #[test]

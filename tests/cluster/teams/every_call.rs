@@ -222,7 +222,7 @@ fn no_call_changes_or_shows_another_teams_objects() {
         shell.run("ctl service update --force marked_db");
         let planted = Planted {
             container: shell.run("on n0 ps -q"),
-            exited: shell.run("on n0 ps -aq -f status=exited | head -1"),
+            exited: shell.run("on n0 run --name marked_done $UP/busybox:1 echo marked_done"),
             image: shell
                 .run("on n0 tag $(on n0 inspect -f {{.Image}} $(on n0 ps -q)) marked-db; echo marked-db"),
             task: cluster.running("marked_db")[0]["id"].as_str().unwrap().to_owned(),
@@ -235,10 +235,9 @@ fn no_call_changes_or_shows_another_teams_objects() {
         let users = ["team", "viewer", "stack-viewer", "removed"];
         let calling = shell.host.spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            let as_user = async |user: &str| call_all(&address, &root.join(user), &planted).await;
-            runtime.block_on(futures::future::join_all(
-                users.into_iter().chain(["env"]).map(|user| as_user(user)),
-            ))
+            let bundles = Vec::from_iter(users.into_iter().chain(["env"]).map(|user| root.join(user)));
+            let calls = bundles.iter().map(|bundle| call_all(&address, bundle, &planted));
+            runtime.block_on(futures::future::join_all(calls))
         });
         let mut results = calling.join().unwrap();
 

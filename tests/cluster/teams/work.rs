@@ -52,7 +52,7 @@ fn a_team_builds_deploys_enters_restores_and_removes_its_stack() {
         shell.run("as team deploy --yes -p shop-pr-1");
         denied(shell, "as team stack plan -p shop-pr-2", "their quota is 150 MiB");
         denied(shell, "as team service scale shop_web=2", "their quota is 150 MiB");
-        denied(shell, "as team deploy --yes -p shop_eu", "stack shop_eu");
+        denied(shell, "as team deploy --yes -p shop-eu", "stack shop-eu");
         shell.run("ctl user stacks team --add shop=viewer");
         shell.fails("as team exec shop_web.1 true", "needs the role operator in stack shop");
         shell.run("as team stack logs shop; as team exec shop-pr-1_web.1 true");

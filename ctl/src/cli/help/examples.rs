@@ -271,7 +271,7 @@ const EXAMPLES: &[Examples] = &[
     of(
         &["user create"],
         "# Give dora the shop and its previews, and a look at production
-         ctl user create dora --role operator --stack shop --stack 'shop-pr-*' --stack prod=viewer --out dora",
+         ctl user create dora --role operator --stack 'shop-*' --stack prod=viewer --out dora",
     ),
     of(
         &["user allow", "user can"],
@@ -309,8 +309,8 @@ const EXAMPLES: &[Examples] = &[
         "# Send alerts to a Slack channel, and try it
          ctl alert receiver add team --type slack --url-file slack-url.txt
          ctl alert test team
-         # Mail the shop's alerts to its team
-         ctl alert receiver add shop --type mail --stack shop --url smtp://mail.example.com --from ops@example.com --to shop@example.com
+         # Mail them
+         ctl alert receiver add mail --type mail --url smtp://relay --from ops@a.test --to me@a.test
          # Let an outside monitor notice when the whole cluster is gone
          ctl alert receiver add pulse --type heartbeat --url https://monitor.example.com/ping",
     ),
