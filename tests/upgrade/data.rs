@@ -157,3 +157,52 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
     group.wait_for_voters(1);
     assert_eq!(stored(&group), expected);
 }
+
+#[test]
+fn operators_keep_their_rights_and_their_limits() {
+    let lan = Lan::new();
+    let dir = itest::scratch();
+    let hosts = [lan.host("u0")];
+    take_all(Some(&before()));
+    let mut group = Controllers::start(&hosts, dir.path());
+    let mut node = group.node(0);
+    group.wait_for_nodes(1);
+    let root = dir.path().display();
+    let shell = "--mount type=bind,source=/bin/busybox,target=/bin/true,readonly";
+    for line in [
+        format!("user create ops --role operator --out {root}/ops"),
+        "user allow ops mount=/bin".to_owned(),
+        format!("user create blog --role operator --service blog* --out {root}/blog"),
+        "network create --driver overlay back".to_owned(),
+        "service create --name blog --network back roadstead/hello".to_owned(),
+        format!("service create --name shop --network back {shell} roadstead/hello"),
+    ] {
+        group.ctl(&words(&line));
+    }
+    let check = |when: &str| {
+        for (user, line, code) in [
+            ("ops", format!("service create --detach --name ops-{when} {shell} roadstead/hello"), 0),
+            ("ops", "exec shop.1 /bin/true".to_owned(), 0),
+            ("ops", "service update --detach --cap-add SYS_ADMIN shop".to_owned(), 8),
+            ("blog", format!("service create --detach --name blog-{when} roadstead/hello"), 0),
+            ("blog", format!("service update --detach --env-add A={when} blog"), 0),
+            ("blog", "service ps shop".to_owned(), 0),
+            ("blog", "service scale --detach shop=2".to_owned(), 8),
+        ] {
+            let mut ctl = itest::ctl::ctl(&hosts[0], dir.path(), &words(&line));
+            ctl.env("ROADSTEAD_CONFIG", dir.path().join(user).join("config.json"));
+            let output = ctl.output().expect("ctl starts");
+            assert_eq!(output.status.code(), Some(code), "{when} the upgrade, as {user}: {line}: {output:?}");
+        }
+    };
+    check("before");
+
+    take_all(None);
+    group.kill(0, "TERM");
+    group.restart(0);
+    group.wait_for_voters(1);
+    node.kill_agent();
+    node.start_agent();
+    group.wait_for_nodes(1);
+    check("after");
+}
