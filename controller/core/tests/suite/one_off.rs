@@ -83,7 +83,10 @@ fn a_job_has_the_settings_of_its_origin_and_none_of_its_traffic() {
     assert!(job.ports.is_empty() && job.networks[0].aliases.is_empty() && job.container.command.is_empty());
     assert_eq!([&job.networks[0].network, &job.container.user], ["back", "app"]);
     assert_eq!(job.container.env, ["B=web", "A=2"]);
-    assert_eq!(job.container.labels.keys().collect::<Vec<_>>(), [task::ONE_OFF_LABEL]);
+    assert_eq!(
+        job.container.labels.keys().collect::<Vec<_>>(),
+        [task::ONE_OFF_LABEL, "roadstead.one-off.stack"]
+    );
     assert_eq!(job.options.health.as_ref().unwrap().test, ["NONE"]);
     assert_eq!(one_off::name(&"x".repeat(63), &cluster.service(&name).id).len(), 63);
 }
