@@ -171,7 +171,7 @@ fn operators_keep_their_rights_and_their_limits() {
     let shell = "--mount type=bind,source=/bin/busybox,target=/bin/true,readonly";
     for line in [
         format!("user create ops --role operator --out {root}/ops"),
-        "user allow ops mount=/bin".to_owned(),
+        "user allow ops mount=/bin exec".to_owned(),
         format!("user create blog --role operator --service blog* --out {root}/blog"),
         "network create --driver overlay back".to_owned(),
         "service create --name blog --network back roadstead/hello".to_owned(),
