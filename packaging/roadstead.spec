@@ -20,7 +20,7 @@ Summary: Roadstead's container engine
 Requires: findutils rsync util-linux
 Requires(pre): /usr/sbin/useradd
 # RHEL has no btrfs, and restic only in EPEL.
-Recommends: btrfs-progs ca-certificates restic roadstead-ctl
+Recommends: btrfs-progs ca-certificates git-core restic roadstead-ctl
 Suggests: passt
 
 %description agent

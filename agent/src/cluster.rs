@@ -8,6 +8,7 @@ use agent_api::Api;
 use agent_distribution::peer::share::Share;
 use agent_distribution::peer::{Channels, Neighbours};
 use agent_distribution::registry::Registry;
+use agent_git::GitApi;
 use agent_identity::rejoin::Rejoin;
 use agent_identity::store::Store;
 use agent_identity::{Identity, join, renew, server};
@@ -90,6 +91,8 @@ impl Cluster {
         services = v1::node_link_server::service(LinkApi(self.link.clone())).add_to(services);
         let requests = RequestsApi(router::client(&self.config.run_dir));
         services = v1::node_requests_server::service(requests).add_to(services);
+        let git = GitApi::new(self.api.engine.clone(), &self.config.data_dir, current.clone());
+        services = v1::node_git_server::service(git).add_to(services);
         self.fabric.set_api(self.config.listen);
         let told = Arc::new(Notify::new());
         let floating = Floating::default();

@@ -175,13 +175,21 @@ pub async fn serve(
         follow_problems: Arc::default(),
         closing: closing.clone(),
     };
+    let git = controller_git::Context {
+        store: store.clone(),
+        ca: ca.clone(),
+        ids: ids.clone(),
+        nodes: nodes.clone(),
+        controllers: controllers.clone(),
+        signals: Arc::default(),
+    };
     let monitoring = controller_monitoring::Context {
         store: store.clone(),
         ca: ca.clone(),
         nodes: nodes.clone(),
         controllers: controllers.clone(),
         observations: observations.clone(),
-        observer: Arc::new(services.clone()),
+        observers: vec![Arc::new(services.clone()), Arc::new(git.clone())],
         usage: Usage::open(&history_dir.join("usage")),
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
@@ -215,6 +223,7 @@ pub async fn serve(
         controller_overlay::feature(&overlay),
         controller_membership::feature(&membership),
         controller_services::feature(&services),
+        controller_git::feature(&git),
         controller_monitoring::feature(&monitoring, &history_dir, metrics),
         controller_dispatch::feature(&dispatch),
         controller_access::feature(&access),
@@ -225,7 +234,12 @@ pub async fn serve(
     let routes = logins.add_to(proto::reflection::add_to(control.into(), v1::Daemon::Controller));
     let routes = proto::routes(routes, features.iter().flat_map(|feature| feature.services.clone()));
     let mut loops: FuturesUnordered<_> = features.into_iter().flat_map(|feature| feature.loops).collect();
-    let dashboard = Box::pin(controller_access::dashboard::run(dashboard, logins, routes.clone()));
+    let dashboard = Box::pin(controller_access::dashboard::run(
+        dashboard,
+        logins,
+        routes.clone(),
+        controller_git::webhook::router(git),
+    ));
     let server = Server::builder()
         .layer(CallerLayer)
         .layer(controller_access::layers(&access))

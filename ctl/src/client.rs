@@ -20,6 +20,7 @@ impl From<&Global> for Target {
             agent_socket: global.agent_socket.clone(),
             node: global.node.clone(),
             stale: global.stale,
+            config: None,
         }
     }
 }

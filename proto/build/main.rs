@@ -32,12 +32,16 @@ const BOXED: &[&str] =
 /// Messages with passwords or keys. `lib.rs` gives them a `Debug` that leaves those out.
 const SECRET: &[&str] = &[
     "BackupRequest",
+    "CheckoutDeploy",
     "CommitManifestRequest",
     "CreateRegistryTokenResponse",
     "DeleteManifestRequest",
+    "DeployCommitRequest",
     "ExternalAccountBinding",
     "FileValue",
+    "FollowBranchResponse",
     "GetKeysResponse",
+    "GitRemote",
     "LogInRequest",
     "LogInResponse",
     "LookupRequest",

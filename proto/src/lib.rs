@@ -44,11 +44,15 @@ pub mod v1 {
 
     debug_only!(
         BackupRequest,
+        CheckoutDeploy.project,
         CommitManifestRequest.repository,
         CreateRegistryTokenResponse,
         DeleteManifestRequest.repository,
+        DeployCommitRequest.stack,
         ExternalAccountBinding.key_id,
+        FollowBranchResponse.branch,
         GetKeysResponse.incarnation,
+        GitRemote.url,
         LogInRequest.user,
         LogInResponse.user,
         LookupRequest.repository,

@@ -13,33 +13,6 @@ use crate::Error;
 use crate::rsync::WRITER;
 use crate::tool::{RESTIC, Run, Running};
 
-/// What restic needs of the agent's environment to reach a store.
-const NETWORK_VARIABLES: [&str; 8] = [
-    "HTTPS_PROXY",
-    "HTTP_PROXY",
-    "NO_PROXY",
-    "https_proxy",
-    "http_proxy",
-    "no_proxy",
-    "SSL_CERT_FILE",
-    "SSL_CERT_DIR",
-];
-/// What it needs of the host for that: name servers, its own user, and the CAs as each distribution keeps them.
-const NETWORK_FILES: [&str; 13] = [
-    "/etc/resolv.conf",
-    "/etc/hosts",
-    "/etc/nsswitch.conf",
-    "/etc/passwd",
-    "/etc/group",
-    "/etc/localtime",
-    "/etc/ssl/certs",
-    "/etc/ssl/cert.pem",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/pki/tls/certs",
-    "/etc/pki/ca-trust",
-    "/etc/ca-certificates",
-    "/var/lib/ca-certificates",
-];
 /// Marks a backup of files that were being written. It only makes the next one quick.
 const DRAFT: &str = "draft";
 /// Marks the backups of a volume that went on from earlier data.
@@ -60,13 +33,7 @@ pub async fn check_host() -> Result<(), Error> {
 /// restic tells a stale lock by its process ID, so it keeps the host's. `CAP_SYS_ADMIN` is for the extended attributes
 /// `trusted.*`; the system calls that it would open stay closed.
 fn sandbox() -> Result<Run, Error> {
-    let named = ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().filter_map(std::env::var_os);
-    let authorities = named.flat_map(|paths| std::env::split_paths(&paths).collect::<Vec<_>>());
-    Ok(RESTIC
-        .confined(&[&WRITER[..], &["CAP_SYS_ADMIN"]].concat())?
-        .networked()
-        .show(NETWORK_FILES)
-        .show(authorities))
+    Ok(RESTIC.confined(&[&WRITER[..], &["CAP_SYS_ADMIN"]].concat())?.networked().with_host_pids())
 }
 
 /// One backup.
@@ -163,9 +130,6 @@ impl Repository {
             run = run.writable(folder, folder);
         }
         run.command.envs(&self.keys.store).env(container_spec::mount::backup::PASSWORD, &self.keys.password);
-        for name in NETWORK_VARIABLES {
-            run.command.envs(std::env::var_os(name).map(|value| (name, value)));
-        }
         Ok(run)
     }
 

@@ -7,7 +7,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::mpsc;
 
 use agent_runtime::capabilities::CapSet;
-use agent_runtime::process::confine::{Bind, Confinement};
+use agent_runtime::process::confine::{Bind, Confinement, MemoryFile};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
@@ -19,6 +19,33 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 const MAX_SAID_BYTES: usize = 600;
 /// What a confined program sees of the host, read-only.
 const SYSTEM: [&str; 6] = ["/usr", "/bin", "/sbin", "/lib", "/lib64", "/etc/ld.so.cache"];
+/// What a program needs of the agent's environment to reach a server.
+const NETWORK_VARIABLES: [&str; 8] = [
+    "HTTPS_PROXY",
+    "HTTP_PROXY",
+    "NO_PROXY",
+    "https_proxy",
+    "http_proxy",
+    "no_proxy",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+];
+/// What it needs of the host for that: name servers, its own user, and the CAs as each distribution keeps them.
+const NETWORK_FILES: [&str; 13] = [
+    "/etc/resolv.conf",
+    "/etc/hosts",
+    "/etc/nsswitch.conf",
+    "/etc/passwd",
+    "/etc/group",
+    "/etc/localtime",
+    "/etc/ssl/certs",
+    "/etc/ssl/cert.pem",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/pki/tls/certs",
+    "/etc/pki/ca-trust",
+    "/etc/ca-certificates",
+    "/var/lib/ca-certificates",
+];
 
 /// A program of the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,13 +61,25 @@ pub(crate) const RSYNC: Tool = Tool { program: "rsync", package: "rsync" };
 pub(crate) const FIND: Tool = Tool { program: "find", package: "findutils" };
 pub(crate) const RESTIC: Tool = Tool { program: "restic", package: "restic" };
 pub(crate) const TAR: Tool = Tool { program: "tar", package: "tar" };
+/// For stacks that follow a repository.
+pub const GIT: Tool = Tool { program: "git", package: "git" };
+/// For those of them that use SSH.
+pub const SSH: Tool = Tool { program: "ssh", package: "openssh-client" };
+/// Deploys their commits.
+pub const CTL: Tool = Tool { program: "ctl", package: "roadstead-ctl" };
 
 pub(crate) const SETPRIV: Tool = Tool { program: "setpriv", package: "util-linux" };
 
 impl Tool {
     /// Where it is installed.
-    pub(crate) fn find(self) -> Result<PathBuf, Error> {
-        let found = std::env::split_paths(PATH).map(|dir| dir.join(self.program)).find(|path| path.is_file());
+    pub fn find(self) -> Result<PathBuf, Error> {
+        let beside_agent =
+            std::env::current_exe().ok().filter(|_| self == CTL).map(|agent| agent.with_file_name(""));
+        let found = beside_agent
+            .into_iter()
+            .chain(std::env::split_paths(PATH))
+            .map(|dir| dir.join(self.program))
+            .find(|path| path.is_file());
         found.ok_or(Error::MissingTool { program: self.program, package: self.package })
     }
 
@@ -57,12 +96,18 @@ impl Tool {
     }
 
     /// Runs it in a sandbox, without a network and with only these capabilities. The caller adds what it is to see.
-    pub(crate) fn confined(self, capabilities: &[&str]) -> Result<Run, Error> {
+    pub fn confined(self, capabilities: &[&str]) -> Result<Run, Error> {
         let program = self.find()?;
         let capabilities = CapSet(capabilities.iter().fold(0, |all, name| all | CapSet::named(name).0));
         let mut run = Run::new(self.program, Command::new(&program));
-        run.confinement =
-            Some(Confinement { binds: Vec::new(), capabilities, directory: "/".into(), is_networked: false });
+        run.confinement = Some(Confinement {
+            binds: Vec::new(),
+            capabilities,
+            directory: "/".into(),
+            is_networked: false,
+            shares_pids: false,
+            files: Vec::new(),
+        });
         // It may be a link to elsewhere.
         Ok(run.show(SYSTEM).show(program.canonicalize()))
     }
@@ -70,9 +115,10 @@ impl Tool {
 
 /// A command line that is being put together.
 #[derive(Debug)]
-pub(crate) struct Run {
+pub struct Run {
     program: &'static str,
-    pub(crate) command: Command,
+    /// For its arguments, variables and streams.
+    pub command: Command,
     confinement: Option<Confinement>,
 }
 
@@ -89,14 +135,16 @@ impl Run {
     }
 
     /// Lets a confined program read `source` at `target`.
-    pub(crate) fn read_only(self, source: &Path, target: impl Into<PathBuf>) -> Self {
+    #[must_use]
+    pub fn read_only(self, source: &Path, target: impl Into<PathBuf>) -> Self {
         self.confine(|sandbox| {
             sandbox.binds.push(Bind { source: source.to_owned(), target: target.into(), is_writable: false });
         })
     }
 
     /// Lets it write there too.
-    pub(crate) fn writable(self, source: &Path, target: impl Into<PathBuf>) -> Self {
+    #[must_use]
+    pub fn writable(self, source: &Path, target: impl Into<PathBuf>) -> Self {
         self.confine(|sandbox| {
             sandbox.binds.push(Bind { source: source.to_owned(), target: target.into(), is_writable: true });
         })
@@ -111,17 +159,37 @@ impl Run {
     }
 
     /// Sets its working directory.
-    pub(crate) fn within(self, directory: impl Into<PathBuf>) -> Self {
+    #[must_use]
+    pub fn within(self, directory: impl Into<PathBuf>) -> Self {
         self.confine(|sandbox| sandbox.directory = directory.into())
     }
 
-    /// See [`Confinement::is_networked`].
-    pub(crate) fn networked(self) -> Self {
-        self.confine(|sandbox| sandbox.is_networked = true)
+    /// Gives it a file that is only in memory.
+    #[must_use]
+    pub fn file(self, target: impl Into<PathBuf>, mode: u32, content: impl Into<Vec<u8>>) -> Self {
+        self.confine(|sandbox| {
+            sandbox.files.push(MemoryFile { target: target.into(), mode, content: content.into() });
+        })
     }
 
-    /// Has a shell script start the program, as its `"$@"`. Comes before any argument.
-    pub(crate) fn through(self, script: &str) -> Self {
+    /// Gives it the host's network, with its name servers, proxies and CAs.
+    #[must_use]
+    pub fn networked(mut self) -> Self {
+        self.command
+            .envs(NETWORK_VARIABLES.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+        let named = ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter().filter_map(std::env::var_os);
+        let authorities = named.flat_map(|paths| std::env::split_paths(&paths).collect::<Vec<_>>());
+        self.confine(|sandbox| sandbox.is_networked = true).show(NETWORK_FILES).show(authorities)
+    }
+
+    /// See [`Confinement::shares_pids`].
+    pub(crate) fn with_host_pids(self) -> Self {
+        self.confine(|sandbox| sandbox.shares_pids = true)
+    }
+
+    /// Has a shell script start the program, as its `"$@"`. Comes before any argument or variable.
+    #[must_use]
+    pub fn through(self, script: &str) -> Self {
         let shell = Self::new(self.program, Command::new("/bin/sh"));
         Self { confinement: self.confinement, ..shell }
             .args(["-c", script, "sh"])
@@ -148,7 +216,8 @@ impl Run {
         self
     }
 
-    pub(crate) fn spawn(mut self) -> Result<Running, Error> {
+    /// Starts it.
+    pub fn spawn(mut self) -> Result<Running, Error> {
         let arguments: Vec<&OsStr> = self.command.as_std().get_args().collect();
         tracing::debug!(program = self.program, ?arguments, "running a program");
         let (parent, dropped) = mpsc::channel();
@@ -217,7 +286,8 @@ impl Running {
         self.said.clone()
     }
 
-    pub(crate) fn stdin(&mut self) -> Option<ChildStdin> {
+    /// Its input, if that is a pipe.
+    pub fn stdin(&mut self) -> Option<ChildStdin> {
         self.child.stdin.take()
     }
 

@@ -36,14 +36,25 @@ pub struct DashboardListener {
     pub listener: TcpListener,
 }
 
-/// Serves the dashboard from these gRPC services, if there is a listener, for as long as it is polled.
-pub async fn run(dashboard: Option<DashboardListener>, logins: LoginApi, services: Routes) {
+/// Serves the dashboard from these gRPC services, and the webhooks, if there is a listener, for as long as it is polled.
+pub async fn run(
+    dashboard: Option<DashboardListener>,
+    logins: LoginApi,
+    services: Routes,
+    webhooks: axum::Router,
+) {
     let serve = async {
         let Some(DashboardListener { url, listener }) = dashboard else { return };
         let site =
             ::dashboard::Site { origin: url.to_string(), login_command: "ctl dashboard --link".to_owned() };
         let cookies = Cookies::new(logins.clone(), url.clone(), services);
-        https::serve(listener, &logins.context, url, ::dashboard::router(site, Arc::new(cookies))).await;
+        https::serve(
+            listener,
+            &logins.context,
+            url,
+            ::dashboard::router(site, Arc::new(cookies)).merge(webhooks),
+        )
+        .await;
     };
     let keep_registered = async {
         loop {

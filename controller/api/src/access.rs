@@ -100,6 +100,7 @@ pub fn check_spec(
     spec: &ServiceSpec,
     before: Option<&ServiceSpec>,
 ) -> Result<(), ApiError> {
+    check_preview(state, spec)?;
     let Some(user) = caller.user(state).filter(|user| user.role < UserRole::Admin) else { return Ok(()) };
     check_labels(state, user, spec)?;
     check_rules(state, user, spec, before)?;
@@ -107,6 +108,34 @@ pub fn check_spec(
         require(user, Action::Change, &Object::service(other))?;
         check_rules(state, user, other, None)
     })
+}
+
+/// Refuses a service of a preview that could change what others have. No role or rule allows that.
+pub fn check_preview(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
+    /// Mounts are judged by what they are. The others reach no data.
+    const TOLERATED: [&str; 7] = [
+        "mount=",
+        "volume-driver=",
+        "backup=",
+        "log-",
+        "capability=NET_ADMIN",
+        "capability=SYS_NICE",
+        "capability=SYS_PTRACE",
+    ];
+    if !state.is_preview(spec.stack()) {
+        return Ok(());
+    }
+    let mut found = controller_core::preview::isolation::violations(state, spec);
+    let of_hosts = host_access::asked(&convert::spec_to_wire(spec)).into_iter();
+    found.extend(of_hosts.filter(|asked| !TOLERATED.iter().any(|prefix| asked.starts_with(prefix))));
+    if found.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError::Precondition(format!(
+        "service {} is part of a preview, which must not reach other stacks, so it cannot have: {}; leave that out in compose.preview.yaml",
+        spec.name,
+        found.join("; ")
+    )))
 }
 
 fn check_rules(

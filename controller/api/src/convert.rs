@@ -40,6 +40,7 @@ pub use self::spec::container_from_wire;
 pub use self::spec::port_from_wire;
 pub use self::spec::service_spec;
 pub use self::spec::to_wire as spec_to_wire;
+pub use self::stack::commit;
 pub use self::stack::difference;
 pub use self::stack::stack;
 pub use self::stack::stack_volume;

@@ -94,6 +94,17 @@ impl Ca {
         Ok(Keyed { issued, key: PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der())) })
     }
 
+    /// As [`Ca::issue_with_key`], for so long, and with the key in PEM.
+    pub fn issue_with_pem_key(
+        &self,
+        name: &PeerName,
+        now: SystemTime,
+        life: Duration,
+    ) -> Result<(Issued, String), CaError> {
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(CaError::Key)?;
+        Ok((self.issue_for_key(name, &key, now, life)?, key.serialize_pem()))
+    }
+
     /// Issues a certificate for a key at hand.
     pub(super) fn issue_for_key(
         &self,

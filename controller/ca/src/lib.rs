@@ -223,7 +223,7 @@ impl Ca {
     }
 
     /// All roots that count, as text.
-    pub(crate) fn roots_pem(&self) -> String {
+    pub fn roots_pem(&self) -> String {
         let root = self.root();
         std::iter::once(&root.der).chain(&root.former).map(|der| root::to_pem(der)).collect()
     }

@@ -7,6 +7,7 @@
 mod audited;
 mod file;
 mod plan;
+mod preview;
 pub(crate) mod protection;
 mod report;
 mod revision;
@@ -114,6 +115,8 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::ChangeStack { name, version, step, commands, at } => {
             stack::change(state, name, *version, step, commands, *at)
         }
+        Command::ChangePreview(change) => preview::apply(state, change),
+        Command::ChangeFollow(change) => crate::git::apply::apply(state, change),
         Command::ReplaceRoot { root_der, root_key, link_der, at } => {
             root::replace(state, root_der, root_key, link_der, *at)
         }

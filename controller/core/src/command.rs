@@ -26,11 +26,9 @@ use crate::object::{
 use crate::spec::{NetworkSpec, ServiceSpec};
 use crate::time::Timestamp;
 
-pub use self::{
-    plan::{Change, Plan, Progress},
-    report::{NodeReport, TaskStatus},
-    volume::{Replacement, VolumeChange, VolumeNews, VolumeReport},
-};
+pub use self::plan::{Change, Plan, Progress};
+pub use self::report::{NodeReport, TaskStatus};
+pub use self::volume::{Replacement, VolumeChange, VolumeNews, VolumeReport};
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -395,6 +393,10 @@ pub enum Command {
         /// Now.
         at: Timestamp,
     },
+    /// Marks a stack as a preview, or cleans up after one.
+    ChangePreview(crate::object::preview::Change),
+    /// Changes what a stack follows in git, or its runs.
+    ChangeFollow(Box<crate::object::git::Change>),
     /// Changes the settings or certificates of routes.
     Routing(RoutingChange),
     /// Changes alerts, their receivers or silences.

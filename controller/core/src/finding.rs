@@ -11,7 +11,7 @@ use crate::text::one_line;
 use crate::time::Timestamp;
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 34] = [
+pub const CHECKS: [&str; 36] = [
     "no-leader",
     "recovery",
     "many-nodes-down",
@@ -24,6 +24,8 @@ pub const CHECKS: [&str; 34] = [
     "disk",
     "node-memory",
     "node-cpu",
+    "git-source",
+    "git-run",
     "deploy-failed",
     "out-of-memory",
     "crash-loop",
@@ -67,6 +69,8 @@ pub struct Observed {
     pub autoscale_problems: BTreeMap<ServiceId, String>,
     /// Why services cannot follow their tags.
     pub follow_problems: BTreeMap<ServiceId, String>,
+    /// What does not work between followed stacks and their forges, by stack.
+    pub git_problems: BTreeMap<String, Vec<String>>,
     /// Why the last request to a receiver failed, by its name.
     pub receiver_errors: BTreeMap<String, String>,
     /// Of the nodes that have a session.

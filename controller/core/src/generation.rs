@@ -27,9 +27,12 @@ pub const UNDERLAY: u32 = 15;
 /// The first generation with users of stacks, single sign-on, and receivers of alerts for some stacks or by mail.
 pub const TEAMS: u32 = 16;
 
+/// The first generation with previews, stacks that follow git, and the commits of revisions.
+pub const GIT: u32 = 17;
+
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command in `command/generation.rs`.
-pub const GENERATION: u32 = 16;
+pub const GENERATION: u32 = 17;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::finding::{CHECKS, NodeHealth, Observed, Report, warning};
 use crate::ids::NodeId;
 use crate::membership::health;
-use crate::object::alert::Finding;
+use crate::object::alert::{Finding, Severity};
 use crate::state::State;
 use crate::time::Timestamp;
 
@@ -25,6 +25,7 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     crate::volume::health::check(&mut report);
     crate::volume::protection::health::check(&mut report);
     crate::image::health::check(&mut report);
+    crate::git::health::check(&mut report);
     for (name, error) in &observed.receiver_errors {
         report.add(Finding {
             summary: format!("receiver {name} cannot be reached: {error}"),
@@ -37,6 +38,10 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
         stack_of(state, &finding.object_type, &finding.object)
             .unwrap_or_default()
             .clone_into(&mut finding.stack);
+    }
+    // A broken pull request wakes nobody.
+    for finding in findings.iter_mut().filter(|finding| state.is_preview(&finding.stack)) {
+        finding.severity = Severity::Info;
     }
     findings.sort_by_cached_key(|finding| {
         let rank = CHECKS.iter().position(|check| *check == finding.check);

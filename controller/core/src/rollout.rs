@@ -21,12 +21,13 @@ use crate::{
     command::Command,
     convergence::{Convergence, convergence},
     object::{
-        Dependency, Rollout, Service, Stack, StackContent, StackService, StackState, TaskState, UpdateState,
-        is_of_stack,
+        Dependency, Rollout, Service, Stack, StackContent, StackService, StackState, Task, TaskState,
+        UpdateState, is_of_stack,
     },
     one_off,
     state::State,
     time::Timestamp,
+    volume::cluster,
 };
 
 /// How long the tasks of removed services may take to stop. After that, what they still use is left behind.
@@ -256,11 +257,15 @@ fn has_turned_back(live: &Service, wanted: &StackService) -> bool {
     tried == wanted.spec && (live.spec != scaled || is_other_image)
 }
 
-/// A rolling update has timeouts of its own, and a job may run for as long as it takes.
+/// A rolling update has timeouts of its own, and a job or the clone of a volume may take as long as it needs.
 fn last_progress(state: &State, service: &Service, now: Timestamp) -> Timestamp {
     let tasks = || state.tasks_of_service(&service.id);
     let is_job = service.spec.mode.is_job();
-    if service.update.state.is_active() || is_job && tasks().any(|task| task.state == TaskState::Running) {
+    let mut volumes = cluster::of_slot(state, &service.template, 1);
+    if volumes.any(|volume| cluster::is_being_filled(state, volume))
+        || service.update.state.is_active()
+        || is_job && tasks().any(|task| task.state == TaskState::Running)
+    {
         return now;
     }
     let completed = tasks().filter(|task| is_job && task.state == TaskState::Complete);
@@ -292,7 +297,14 @@ fn stop_timeout(stack: &Stack) -> Duration {
 }
 
 fn is_stopping(state: &State, stack: &str) -> bool {
-    state.tasks_of_removed_services().any(|task| is_of_stack(&task.spec.container.labels, stack))
+    // A preview is cleaned up later on the nodes that are down.
+    let is_awaited = |task: &Task| {
+        !state.is_preview(stack)
+            || task.node.and_then(|id| state.node(&id)).is_none_or(|node| node.is_ready())
+    };
+    state
+        .tasks_of_removed_services()
+        .any(|task| is_of_stack(&task.spec.container.labels, stack) && is_awaited(task))
 }
 
 /// Removes the stack's networks that are not in `content`, and its files that no revision can return to. What something

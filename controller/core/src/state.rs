@@ -25,6 +25,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId};
 use crate::object::alert::Alerting;
 use crate::object::cluster_volume::ClusterVolume;
+use crate::object::git::Follow;
+use crate::object::preview::Preview;
 use crate::object::protection::Protection;
 use crate::object::registry::Registry;
 use crate::object::routing::Routing;
@@ -65,6 +67,10 @@ pub struct State {
     pub(crate) tasks: Table<TaskId, Task>,
     pub(crate) containers: Table<TaskId, AttachedContainer>,
     pub(crate) stacks: Table<String, Stack>,
+    /// By stack; also removed ones that nodes have yet to clean up after.
+    pub(crate) previews: Table<String, Preview>,
+    /// By stack.
+    pub(crate) follows: Table<String, Follow>,
     /// By stack and name.
     pub(crate) volumes: Table<(String, String), Volume>,
     /// By name; also removed ones whose data nodes have yet to delete.

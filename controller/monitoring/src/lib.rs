@@ -40,7 +40,7 @@ pub struct Context {
     /// The last health report of each node.
     pub observations: Observations,
     /// Reports the problems of services that are not in the state.
-    pub observer: Arc<dyn Observer>,
+    pub observers: Vec<Arc<dyn Observer>>,
     /// Current and past usage.
     pub usage: Usage,
     /// The history of events.

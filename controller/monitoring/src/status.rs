@@ -52,6 +52,6 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
         nodes: context.observations.all(),
         ..Observed::default()
     };
-    context.observer.observe(&mut observed);
+    context.observers.iter().for_each(|observer| observer.observe(&mut observed));
     observed
 }

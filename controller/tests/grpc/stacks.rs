@@ -10,7 +10,13 @@ use crate::rig::{Rig, spec};
 const ROUNDS: usize = 100;
 
 fn request(stack: &str, to: To) -> v1::ChangeStackRequest {
-    let change = v1::StackChange { stack: stack.to_owned(), to: Some(to), roll_back_volumes: false };
+    let change = v1::StackChange {
+        stack: stack.to_owned(),
+        to: Some(to),
+        roll_back_volumes: false,
+        commit: None,
+        preview: None,
+    };
     v1::ChangeStackRequest { change: Some(change), version: None }
 }
 

@@ -20,7 +20,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 use self::tunnel::Peer;
-use crate::context::Context;
+use crate::context::{Context, Pem};
 use crate::error::{CommandError, Kind, Reason};
 use crate::input;
 use crate::platform;
@@ -245,9 +245,13 @@ fn client_tls(context: &Context) -> Result<ClientTlsConfig, CommandError> {
             .hint("for other clusters, ask an administrator for credentials:  ctl user create NAME --out DIR")
         })
     };
+    let pem = match &context.pem {
+        Some(given) => Pem::clone(given),
+        None => Pem { root: read(&context.root)?, cert: read(&context.cert)?, key: read(&context.key)? },
+    };
     Ok(ClientTlsConfig::new()
-        .ca_certificate(Certificate::from_pem(read(&context.root)?))
-        .identity(Identity::from_pem(read(&context.cert)?, read(&context.key)?))
+        .ca_certificate(Certificate::from_pem(pem.root))
+        .identity(Identity::from_pem(pem.cert, pem.key))
         .domain_name(CONTROLLER_NAME))
 }
 

@@ -32,6 +32,26 @@ pub struct Context {
     /// Unix socket of the agent on this host, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<PathBuf>,
+    /// Used instead of the three files.
+    #[serde(skip)]
+    pub pem: Option<Box<Pem>>,
+}
+
+/// Credentials that are in no file.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Pem {
+    /// The cluster's root certificate.
+    pub root: Vec<u8>,
+    /// The client certificate.
+    pub cert: Vec<u8>,
+    /// Its key.
+    pub key: Vec<u8>,
+}
+
+impl std::fmt::Debug for Pem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pem").finish_non_exhaustive()
+    }
 }
 
 impl Context {

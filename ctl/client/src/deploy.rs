@@ -2,7 +2,9 @@
 //! asks for confirmation between the first two; nothing in the cluster changes before the second.
 
 mod builder;
+mod commit;
 mod images;
+mod preview;
 pub(crate) mod project_files;
 mod rollout;
 mod routes;
@@ -18,6 +20,7 @@ use proto::v1::{
 use tonic::Code;
 
 use self::images::LocalImages;
+pub use self::preview::PreviewOptions;
 pub use self::rollout::Rollout;
 use crate::client::Client;
 use crate::connect::Stacks;
@@ -27,7 +30,7 @@ use crate::service;
 use crate::ship;
 
 /// How a project is deployed.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Options {
     /// Uses the images that were built before.
     pub no_build: bool,
@@ -37,6 +40,10 @@ pub struct Options {
     pub resolve_image: ResolveImage,
     /// The plan will not be applied, so no folder is created for a mount.
     pub dry_run: bool,
+    /// Apply if the project was loaded as a preview.
+    pub preview: PreviewOptions,
+    /// What is deployed. `None`: git is asked, if the project is in a repository.
+    pub commit: Option<proto::v1::GitCommit>,
 }
 
 /// For which services a registry is asked for the digest of the image's tag.
@@ -58,7 +65,7 @@ pub struct Plan {
     pub stack: String,
     /// The objects that would change; empty if the stack is already as wanted.
     pub differences: Vec<StackDifference>,
-    /// Where the data of volumes is, a sentence for each.
+    /// Where the data of volumes is, and how a preview differs from its file; a sentence for each.
     pub volumes: Vec<String>,
     /// Warnings about the files, then the controller's.
     pub warnings: Vec<String>,
@@ -76,7 +83,17 @@ pub struct Plan {
 /// When the project cannot run on a cluster, a build fails, or the cluster would refuse the change.
 pub async fn plan(client: &Client, project: &Project, options: Options) -> Result<Plan, CommandError> {
     let stacks = client.target.stacks().await?;
-    let planned = Box::pin(build_and_plan(client, stacks, project, options)).await;
+    let commit = async {
+        match &options.commit {
+            None if !options.dry_run => commit::of(project.files.directory()).await,
+            given => given.clone(),
+        }
+    };
+    let (mut planned, commit) =
+        tokio::join!(Box::pin(build_and_plan(client, stacks, project, &options)), commit);
+    if let Ok(plan) = &mut planned {
+        plan.change.commit = commit;
+    }
     // A variable that is not set may be the cause.
     planned.inspect_err(|_| project.warnings().iter().for_each(|warning| client.warn(warning)))
 }
@@ -88,8 +105,13 @@ pub async fn plan_rollback(
     revision: Option<u64>,
     with_volumes: bool,
 ) -> Result<Plan, CommandError> {
-    Plan::request(client.target.stacks().await?, stack, To::RollBack(revision.unwrap_or(0)), with_volumes)
-        .await
+    let change =
+        StackChange { roll_back_volumes: with_volumes, ..change(stack, To::RollBack(revision.unwrap_or(0))) };
+    Plan::request(client.target.stacks().await?, change).await
+}
+
+fn change(stack: &str, to: To) -> StackChange {
+    StackChange { stack: stack.to_owned(), to: Some(to), ..StackChange::default() }
 }
 
 /// Stops the deploy that is in progress, and starts to roll it back.
@@ -102,8 +124,7 @@ pub async fn cancel(client: &Client, stack: &str) -> Result<Rollout, CommandErro
 /// Starts to remove a stack. Its volumes stay.
 pub async fn remove(client: &Client, stack: &str) -> Result<Rollout, CommandError> {
     let mut stacks = client.target.stacks().await?;
-    let change =
-        Some(StackChange { stack: stack.to_owned(), to: Some(To::Remove(true)), roll_back_volumes: false });
+    let change = Some(change(stack, To::Remove(true)));
     let started = stacks.change_stack(ChangeStackRequest { change, version: None }).await?;
     Ok(Rollout::new(client, stacks, stack.to_owned(), started.get_ref().revision))
 }
@@ -119,31 +140,31 @@ pub async fn in_progress(client: &Client, stack: &str) -> Result<Option<Rollout>
 }
 
 impl Plan {
-    async fn request(
-        mut stacks: Stacks,
-        stack: &str,
-        to: To,
-        roll_back_volumes: bool,
-    ) -> Result<Self, CommandError> {
-        let any = |has: fn(&proto::v1::ServiceSpec) -> bool| matches!(&to, To::Deploy(spec) if spec.services.iter().flat_map(|it| &it.spec).any(has));
+    async fn request(mut stacks: Stacks, change: StackChange) -> Result<Self, CommandError> {
+        let any = |has: fn(&proto::v1::ServiceSpec) -> bool| matches!(&change.to, Some(To::Deploy(spec)) if spec.services.iter().flat_map(|it| &it.spec).any(has));
         let has_policies = any(service::has_scaling_policy);
         let follows = any(service::follows_tag);
         let needs_generation_14 = any(has_keys_of_generation_14);
-        let change = StackChange { stack: stack.to_owned(), to: Some(to), roll_back_volumes };
         let planned =
             stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
         if has_policies && !planned.knows_autoscale || follows && !planned.knows_follow {
             return Err(service::too_old_for_policies());
         }
+        let too_old = |feature: &str| {
+            CommandError::new(
+                crate::error::Kind::Environment,
+                format!("the controllers are too old for {feature}"),
+            )
+            .hint("upgrade the cluster first")
+        };
         if needs_generation_14 && planned.generation < 14 {
-            let message =
-                "the controllers are too old for hooks, time limits of jobs and large project folders";
-            return Err(
-                CommandError::new(crate::error::Kind::Environment, message).hint("upgrade the cluster first")
-            );
+            return Err(too_old("hooks, time limits of jobs and large project folders"));
+        }
+        if change.preview.is_some() && planned.generation < 17 {
+            return Err(too_old("previews"));
         }
         Ok(Self {
-            stack: stack.to_owned(),
+            stack: change.stack.clone(),
             differences: planned.differences,
             volumes: planned.volumes,
             warnings: grouped(&planned.warnings),
@@ -173,7 +194,7 @@ async fn build_and_plan(
     client: &Client,
     mut stacks: Stacks,
     project: &Project,
-    options: Options,
+    options: &Options,
 ) -> Result<Plan, CommandError> {
     let mut translated = project.translate()?;
     routes::add(project, &mut translated)?;
@@ -182,6 +203,9 @@ async fn build_and_plan(
         let cluster: Vec<_> = listed.into_inner().services.into_iter().filter_map(|one| one.spec).collect();
         traefik::add(project, &mut translated, &cluster);
     }
+    let rewritten =
+        project.files.preview().map(|preview| preview::rewrite(&mut translated, preview, &options.preview));
+    let preview::Rewritten { request, hosts, notes } = rewritten.unwrap_or_default();
     let deployed = deployed_services(&mut stacks, project.name()).await?;
     let (of_files, large_folders) = project_files::add(
         &client.target,
@@ -193,7 +217,8 @@ async fn build_and_plan(
     )
     .await?;
     let warnings = [project.warnings(), &translated.warnings(), &of_files].concat();
-    let images = images::prepare(client, project, &mut translated, &deployed, !options.no_build).await?;
+    let images =
+        images::prepare(client, project, &mut translated, &deployed, &hosts, !options.no_build).await?;
     let mut spec = translated.spec;
     skip_lookups(&mut spec, &deployed, options.resolve_image);
     if options.with_registry_auth {
@@ -202,7 +227,10 @@ async fn build_and_plan(
                 client.frontend.image_credentials(service.spec.as_ref().map_or("", image_of)).await;
         }
     }
-    let mut plan = Plan::request(stacks, project.name(), To::Deploy(spec), false).await?;
+    let mut plan =
+        Plan::request(stacks, StackChange { preview: request, ..change(project.name(), To::Deploy(spec)) })
+            .await?;
+    plan.volumes.extend(notes);
     plan.warnings.splice(..0, warnings);
     Ok(Plan { images, large_folders, ..plan })
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use proto::v1::cluster_registry_client::ClusterRegistryClient;
 use proto::v1::cluster_status_client::ClusterStatusClient;
+use proto::v1::git_client::GitClient;
 use proto::v1::images_client::ImagesClient;
 use proto::v1::trust_client::TrustClient;
 
@@ -24,6 +25,8 @@ pub struct Target {
     pub node: Option<String>,
     /// Allows stale reads from any controller.
     pub stale: bool,
+    /// Used instead of the context file.
+    pub config: Option<std::sync::Arc<Config>>,
 }
 
 impl Target {
@@ -33,8 +36,12 @@ impl Target {
         Self { node: Some(node.to_owned()), ..self.clone() }
     }
 
+    fn config(&self) -> Result<Config, CommandError> {
+        self.config.as_deref().cloned().map_or_else(Config::known, Ok)
+    }
+
     fn selected(&self) -> Result<Context, CommandError> {
-        Config::known()?.select(self.context.as_deref()).cloned()
+        self.config()?.select(self.context.as_deref()).cloned()
     }
 
     /// A connection for any gRPC service of the cluster.
@@ -78,6 +85,11 @@ impl Target {
         Ok(Stacks::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 
+    /// A client for the stacks that follow git.
+    pub async fn git(&self) -> Result<GitClient, CommandError> {
+        Ok(GitClient::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
+    }
+
     /// A client for the cluster's health and events. It never asks for stale reads: only the leader knows all findings,
     /// and without one any controller answers anyway.
     pub async fn status(&self) -> Result<ClusterStatusClient, CommandError> {
@@ -91,7 +103,7 @@ impl Target {
             return connect::node(&self.selected()?, node).await;
         }
         if self.agent_socket.is_none()
-            && let Some(host) = Config::known()?.ssh(self.context.as_deref())?
+            && let Some(host) = self.config()?.ssh(self.context.as_deref())?
         {
             return connect::agent_over_ssh(&host).await;
         }
@@ -112,7 +124,7 @@ impl Target {
     pub fn agent_socket(&self) -> Result<PathBuf, CommandError> {
         match &self.agent_socket {
             Some(socket) => Ok(socket.clone()),
-            None => Config::known()?.agent(self.context.as_deref()),
+            None => self.config()?.agent(self.context.as_deref()),
         }
     }
 }

@@ -53,6 +53,10 @@ pub struct Options {
     pub profiles: Vec<String>,
     /// The caller's environment. The process's own is never read.
     pub environment: BTreeMap<String, String>,
+    /// Loads the project as the preview with this label, such as `pr-12`.
+    pub preview: Option<String>,
+    /// A path that leads out of this directory is an error. That explains, and protects nothing: a sandbox has to.
+    pub repository: Option<PathBuf>,
 }
 
 /// The merged files, with the services of the active profiles and what those use.
@@ -62,12 +66,29 @@ pub struct Project {
     directory: PathBuf,
     model: node::Node,
     warnings: Vec<String>,
+    preview: Option<Preview>,
+}
+
+/// How a project was made a preview.
+#[derive(Debug, Clone)]
+pub struct Preview {
+    /// The name that the project has otherwise.
+    pub of: String,
+    /// What is appended to it.
+    pub label: String,
+    /// What differs from the files, a sentence for each.
+    pub notes: Vec<String>,
 }
 
 impl Project {
     /// The project's name: a-z, 0-9, `-` and `_`.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Set if it was loaded as a preview.
+    pub fn preview(&self) -> Option<&Preview> {
+        self.preview.as_ref()
     }
 
     /// The absolute directory that paths in the files are relative to.

@@ -4,6 +4,7 @@ mod check;
 mod complete;
 mod discover;
 mod files;
+mod preview;
 
 pub(crate) use self::complete::files_of_extensions;
 
@@ -19,10 +20,19 @@ pub fn load(options: &Options) -> Result<Project, Error> {
     let working_dir = std::path::absolute(clean(&options.working_dir))
         .map_err(|error| Error::new(format!("cannot find the current directory: {error}")))?;
     let home = options.environment.get(if cfg!(windows) { "USERPROFILE" } else { "HOME" });
-    let session = Session::new(clean(&working_dir), home.map(Into::into));
-    let discover::Found { files, directory, mut variables } = discover::find(options, &session)?;
+    let mut session = Session::new(clean(&working_dir), home.map(Into::into));
+    session.repository.clone_from(&options.repository);
+    let discover::Found { mut files, directory, mut variables } = discover::find(options, &session)?;
+    if options.preview.is_some() {
+        preview::add_override(&mut files, &directory);
+    }
     let documents = files::read(&files, None, &session)?;
-    let name = discover::name(options, &documents, &directory, &variables, &session)?;
+    let mut name = discover::name(options, &documents, &directory, &variables, &session)?;
+    let mut preview = options.preview.as_deref().map(|label| preview::begin(&name, label)).transpose()?;
+    if let Some(preview) = &preview {
+        name = container_spec::preview::stack_name(&preview.of, &preview.label);
+        variables.insert("ROADSTEAD_PREVIEW".to_owned(), preview.label.clone());
+    }
     variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
     let reader =
         files::Reader { session: &session, directory: &directory, variables: &variables, chain: &files };
@@ -35,9 +45,13 @@ pub fn load(options: &Options) -> Result<Project, Error> {
     complete::mark_shared(&mut model);
     let inactive = complete::select(&mut model, &profiles);
     check::project(&model, &inactive)?;
+    if let Some(preview) = &mut preview {
+        preview.notes = preview::isolate(&mut model, &name, &session);
+    }
     complete::read_files(&mut model, &variables, &session)?;
     complete::prune(&mut model);
-    Ok(Project { name, directory, model, warnings: session.into_warnings() })
+    check::paths(&model, &session)?;
+    Ok(Project { name, directory, model, preview, warnings: session.into_warnings() })
 }
 
 /// The key under which a secret or config has the value of its variable. It is not in the schema, so it is never printed.

@@ -18,6 +18,8 @@ const MAX_WARNINGS: usize = 200;
 
 pub(crate) struct Session {
     pub(crate) working_dir: PathBuf,
+    /// See [`crate::Options::repository`].
+    pub(crate) repository: Option<PathBuf>,
     home: Option<PathBuf>,
     spent: Cell<usize>,
     warnings: RefCell<BTreeSet<(Position, String)>>,
@@ -29,6 +31,7 @@ impl Session {
     pub(crate) fn new(working_dir: PathBuf, home: Option<PathBuf>) -> Self {
         Self {
             working_dir,
+            repository: None,
             home,
             spent: Cell::new(0),
             warnings: RefCell::default(),
@@ -76,6 +79,7 @@ impl Session {
 
     /// Reads a text file, and returns it with the position of its first line. `named_at` is what refers to it.
     pub(crate) fn read(&self, path: &Path, named_at: Option<&Position>) -> Result<(String, Position), Error> {
+        self.check_inside(path, named_at)?;
         let name = path.strip_prefix(&self.working_dir).unwrap_or(path).to_string_lossy();
         let text = bytes(path).and_then(|bytes| decode(&bytes)).map_err(|error| {
             let message = format!("cannot read {}: {error}", path.display());
@@ -85,6 +89,21 @@ impl Session {
         // Even an empty file costs something, so that includes cannot multiply without end.
         self.spend(text.len() + 4096, &start)?;
         Ok((text, start))
+    }
+
+    /// Refuses a path that leads out of the repository, if there is one. What is not absolute by now is a URL.
+    pub(crate) fn check_inside(&self, path: &Path, named_at: Option<&Position>) -> Result<(), Error> {
+        let Some(repository) = self.repository.as_ref().filter(|_| path.is_absolute()) else { return Ok(()) };
+        let existing = path.ancestors().find(|part| part.symlink_metadata().is_ok());
+        if existing.and_then(|part| part.canonicalize().ok()).is_some_and(|real| real.starts_with(repository))
+        {
+            return Ok(());
+        }
+        let shown = path.strip_prefix(repository).unwrap_or(path).display();
+        let message = format!(
+            "{shown} leads out of the repository, or is a broken link; only committed files can be deployed"
+        );
+        Err(named_at.map_or_else(|| Error::new(&message), |at| at.error(&message)))
     }
 
     /// Makes a path from a file absolute; `~` is the home directory.

@@ -184,7 +184,7 @@ fn read_bundle(bundle: &Path) -> Result<Context, CommandError> {
     for file in [&root, &cert, &key] {
         std::fs::File::open(file).map_err(|error| unreadable(file, &error))?;
     }
-    Ok(Context { controllers, root, cert, key, agent: None })
+    Ok(Context { controllers, root, cert, key, agent: None, pem: None })
 }
 
 fn unreadable(file: &Path, error: &std::io::Error) -> CommandError {

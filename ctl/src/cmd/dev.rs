@@ -152,6 +152,7 @@ async fn bring_up(
         cert: layout.admin("cert.pem"),
         key: layout.admin("key.pem"),
         agent: Some(layout.agent_socket()),
+        pem: None,
     };
     let mut control = wait_for_controller(&context, controller, deadline).await?;
     let token = match layout.joined() {

@@ -2,11 +2,15 @@
 
 mod backup;
 mod change;
+#[cfg(target_os = "linux")]
+mod checkout;
 pub mod deploy;
+mod follow;
 mod list;
 mod project;
 mod remove;
 mod rollback;
+mod runs;
 mod show;
 
 pub(super) use change::finish;
@@ -28,8 +32,14 @@ pub enum Command {
     /// Build and deploy a Compose file, or update the stack to match it
     #[command(visible_alias = "up")]
     Deploy(deploy::Args),
+    /// Deploy a checkout for an agent; internal
+    #[cfg(target_os = "linux")]
+    #[command(hide = true)]
+    DeployCheckout,
     /// Show how the cluster differs from a Compose file; the exit code is 10 if it does
     Diff(deploy::Source),
+    /// Build and deploy each new commit of a git branch, and preview pull requests
+    Follow(Box<follow::Args>),
     /// Show the logs of a stack's services
     Logs(list::LogsArgs),
     /// List stacks
@@ -49,8 +59,14 @@ pub enum Command {
     /// Remove stacks with their services, networks, secrets and configs
     #[command(visible_aliases = ["remove", "down"])]
     Rm(remove::Args),
+    /// List the stacks that follow git, or the runs of one, or show the output of a run
+    Runs(runs::Args),
     /// List the services of a stack
     Services(list::ServicesArgs),
+    /// Poll a stack's repository now, and wait until its newest commit is deployed
+    Sync(follow::SyncArgs),
+    /// Stop following git; the stack keeps running
+    Unfollow(follow::UnfollowArgs),
 }
 
 /// Performs the command.
@@ -60,7 +76,10 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Cancel(args) => rollback::cancel(global, args).await,
         Command::Config(args) => project::print(&args),
         Command::Deploy(args) => deploy::run(global, args).await,
+        #[cfg(target_os = "linux")]
+        Command::DeployCheckout => Box::pin(checkout::run(global)).await,
         Command::Diff(source) => deploy::diff(global, source).await,
+        Command::Follow(args) => follow::run(global, *args).await,
         Command::Logs(args) => list::logs(global, args).await,
         Command::Ls(args) => list::stacks(global, args).await,
         Command::Plan(source) => deploy::plan(global, source).await.map(|_| ExitCode::SUCCESS),
@@ -69,6 +88,9 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Revisions(args) => list::revisions(global, args).await,
         Command::Rollback(args) => rollback::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,
+        Command::Runs(args) => runs::run(global, args).await,
         Command::Services(args) => list::services(global, args).await,
+        Command::Sync(args) => follow::sync(global, args).await,
+        Command::Unfollow(args) => follow::unfollow(global, args).await,
     }
 }

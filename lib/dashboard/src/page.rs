@@ -12,6 +12,7 @@ mod overview;
 mod registry;
 mod requests;
 mod routes;
+mod runs;
 mod secrets;
 mod service;
 pub(crate) mod services;
@@ -60,8 +61,9 @@ pub(crate) async fn render(view: &View) -> Result<Page> {
     let page = match (view.url.section.as_str(), view.url.object.as_str()) {
         ("", _) if view.connection.cluster.is_some() => overview::show(view).boxed(),
         ("" | "containers" | "images" | "builds" | "local-volumes", _) => engine::render(view).boxed(),
-        ("stacks", "") => stacks::list(view).boxed(),
+        ("stacks" | "runs", "") => stacks::list(view).boxed(),
         ("stacks", name) => stacks::show(view, name).boxed(),
+        ("runs", stack) => runs::show(view, stack).boxed(),
         ("services" | "tasks", "") => services::list(view).boxed(),
         ("services", name) => service::show(view, name).boxed(),
         ("tasks", id) => tasks::show(view, id).boxed(),

@@ -163,6 +163,10 @@ impl View {
         StacksClient::new(self.cluster.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
+    pub(crate) fn git(&self) -> v1::git_client::GitClient {
+        v1::git_client::GitClient::new(self.cluster.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES)
+    }
+
     pub(crate) async fn services(&self) -> Result<Vec<v1::Service>> {
         Ok(self.control().list_services(v1::ListServicesRequest {}).await?.into_inner().services)
     }

@@ -13,6 +13,7 @@ mod cluster;
 mod container;
 mod explain;
 mod file;
+pub mod git;
 mod host;
 mod named;
 mod network;

@@ -9,6 +9,7 @@ use proto::v1::{Route, Stack, StackDifference, StackRevision};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::git::CommitRow;
 use super::{Named, Row, time};
 
 /// A stack.
@@ -27,6 +28,10 @@ pub struct StackRow {
     age: String,
     user: String,
     addresses: Vec<String>,
+    /// Of the revision that runs.
+    commit: Option<CommitRow>,
+    preview_of: Option<String>,
+    expires: Option<String>,
 }
 
 impl From<&Stack> for StackRow {
@@ -44,6 +49,14 @@ impl From<&Stack> for StackRow {
             age: time::age(last.started_at_ms, time::now_ms()),
             user: last.user,
             addresses: addresses(stack),
+            commit: stack
+                .revisions
+                .iter()
+                .find(|it| it.number == current(stack))
+                .and_then(|it| it.commit.as_ref())
+                .map(CommitRow::from),
+            preview_of: Some(stack.preview_of.clone()).filter(|of| !of.is_empty()),
+            expires: (stack.expires_at_ms != 0).then(|| time::rfc3339(stack.expires_at_ms)),
         }
     }
 }
@@ -96,6 +109,7 @@ pub struct RevisionRow {
     #[serde(skip)]
     summary: String,
     changes: Vec<ChangeRow>,
+    commit: Option<CommitRow>,
 }
 
 impl RevisionRow {
@@ -112,6 +126,7 @@ impl RevisionRow {
             error: revision.message.clone(),
             summary: summary(&revision.differences),
             changes: revision.differences.iter().map(ChangeRow::from).collect(),
+            commit: revision.commit.as_ref().map(CommitRow::from),
         };
         stack.revisions.iter().rev().map(row).collect()
     }
@@ -119,7 +134,7 @@ impl RevisionRow {
 
 impl Row for RevisionRow {
     fn headings() -> Vec<&'static str> {
-        vec!["REVISION", "STATUS", "AGE", "BY", "CHANGES", "ERROR"]
+        vec!["REVISION", "STATUS", "AGE", "BY", "CHANGES", "ERROR", "COMMIT"]
     }
     fn cells(&self) -> Vec<String> {
         let back = self.restores.map(|number| format!("back to {number}: ")).unwrap_or_default();
@@ -130,6 +145,7 @@ impl Row for RevisionRow {
             self.user.clone(),
             format!("{back}{}", self.summary),
             self.error.clone(),
+            self.commit.as_ref().map(ToString::to_string).unwrap_or_default(),
         ]
     }
 }

@@ -14,6 +14,8 @@ pub(super) async fn deploy(admin: Channel, count: usize, tasks: usize, image: &s
             stack: stack.clone(),
             to: Some(To::Deploy(spec(stack, tasks, image))),
             roll_back_volumes: false,
+            commit: None,
+            preview: None,
         };
         let request = v1::ChangeStackRequest { change: Some(change), version: None };
         client.change_stack(request).await.expect("the stack is accepted");

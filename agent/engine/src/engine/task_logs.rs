@@ -27,6 +27,13 @@ impl Engine {
         let _ = tokio::task::spawn_blocking(move || archive.clear()).await;
     }
 
+    /// Deletes the logs of one stack's removed tasks.
+    pub async fn clear_stack_logs(&self, stack: String) {
+        let archive = Arc::clone(&self.duties.log_archive);
+        // An error means that the runtime is shutting down.
+        let _ = tokio::task::spawn_blocking(move || archive.clear_stack(&stack)).await;
+    }
+
     /// Completes the containers of tasks that were created by an older agent, or for an older controller. `origin_of`
     /// gets a task's ID. The result is stored with the container's next change.
     pub fn fill_in_task_origins(&self, origin_of: impl Fn(&str) -> Option<TaskOrigin>) {

@@ -8,7 +8,11 @@ use std::ffi::CString;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::{ffi::OsStrExt, fs::symlink, process::CommandExt};
+use std::os::unix::{
+    ffi::OsStrExt,
+    fs::{PermissionsExt, symlink},
+    process::CommandExt,
+};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -39,17 +43,38 @@ pub struct Bind {
     pub is_writable: bool,
 }
 
+/// A read-only file whose content reaches no disk.
+#[derive(Clone)]
+pub struct MemoryFile {
+    /// In the sandbox. Within a bind, a file has to be there already.
+    pub target: PathBuf,
+    /// Its permissions.
+    pub mode: u32,
+    /// May be a secret.
+    pub content: Vec<u8>,
+}
+
+impl std::fmt::Debug for MemoryFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.target.fmt(f)
+    }
+}
+
 /// What a program is left with.
 #[derive(Debug, Clone)]
 pub struct Confinement {
     /// In the order in which they are mounted.
     pub binds: Vec<Bind>,
-    /// None of them widens the seccomp filter.
+    /// Only `CAP_SYS_CHROOT` widens the seccomp filter.
     pub capabilities: CapSet,
     /// Its working directory.
     pub directory: PathBuf,
-    /// It shares the host's network and process IDs, and has a writable `/tmp`.
+    /// It shares the host's network, and has a writable `/tmp`.
     pub is_networked: bool,
+    /// It shares the host's process IDs. Otherwise its children end with it.
+    pub shares_pids: bool,
+    /// Mounted after the binds.
+    pub files: Vec<MemoryFile>,
 }
 
 /// Dropping it takes the thread back to the host's mounts, so that the sandbox's end with the program.
@@ -71,17 +96,19 @@ impl Confinement {
     /// A source that is missing, or what the kernel refused.
     pub fn enter(&self, command: &mut Command) -> io::Result<Entered> {
         let host = File::open("/proc/thread-self/ns/mnt")?;
-        let isolated = if self.is_networked { 0 } else { libc::CLONE_NEWNET | libc::CLONE_NEWPID };
-        sys::task::unshare((libc::CLONE_NEWNS | libc::CLONE_NEWIPC | isolated).cast_unsigned().into())?;
+        let network = if self.is_networked { 0 } else { libc::CLONE_NEWNET };
+        let pids = if self.shares_pids { 0 } else { libc::CLONE_NEWPID };
+        sys::task::unshare((libc::CLONE_NEWNS | libc::CLONE_NEWIPC | network | pids).cast_unsigned().into())?;
         let entered = Entered(host);
         mounts::alone();
         mount_change("/", MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC)?;
         self.build_root()?;
 
-        let filter = crate::seccomp::default_filter(CapSet(0)).map_err(io::Error::other)?;
+        let widening = CapSet(self.capabilities.0 & CapSet::named("CAP_SYS_CHROOT").0);
+        let filter = crate::seccomp::default_filter(widening).map_err(io::Error::other)?;
         let directory = CString::new(self.directory.as_os_str().as_bytes())?;
         let kept = CapSet(self.capabilities.0 & rustix::thread::capabilities(None)?.permitted.bits());
-        let has_own_pids = !self.is_networked;
+        let has_own_pids = !self.shares_pids;
         let in_child = move || {
             if has_own_pids {
                 mount(c"proc", c"proc", c"proc", INERT | MountFlags::NOEXEC | MountFlags::RDONLY, None)?;
@@ -105,7 +132,7 @@ impl Confinement {
     /// Leaves the new root as the working directory.
     fn build_root(&self) -> io::Result<()> {
         let mut trees: Vec<(&Path, OwnedFd)> = Vec::new();
-        for path in DEVICES.into_iter().chain(self.is_networked.then_some("/proc")).map(Path::new) {
+        for path in DEVICES.into_iter().chain(self.shares_pids.then_some("/proc")).map(Path::new) {
             trees.push((path, detached(path, libc::MOUNT_ATTR_RDONLY)?));
         }
         for bind in &self.binds {
@@ -120,6 +147,12 @@ impl Confinement {
         symlink("dev/null", "null")?;
         if self.is_networked {
             mount("tmpfs", "tmp", "tmpfs", INERT, None)?;
+        }
+        for (number, MemoryFile { target, mode, content }) in self.files.iter().enumerate() {
+            let source = PathBuf::from(format!("file-{number}"));
+            fs::write(&source, content)?;
+            fs::set_permissions(&source, fs::Permissions::from_mode(*mode))?;
+            trees.push((target, detached(&source, libc::MOUNT_ATTR_RDONLY)?));
         }
         for (target, tree) in trees {
             attach(&tree, target.strip_prefix("/").unwrap_or(target))?;

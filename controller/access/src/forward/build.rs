@@ -23,8 +23,7 @@ pub(super) fn restrict(user: Option<&User>, node: &Node, headers: &mut HeaderMap
             "building on node {name} needs the role admin until its agent is upgraded"
         )));
     }
-    let mut labels = rule::node_labels(user).peekable();
-    if labels.peek().is_some() && !labels.any(|(key, value)| node.label(key).eq_ignore_ascii_case(value)) {
+    if !rule::allows_node(user, node) {
         return Err(Status::permission_denied(format!(
             "user {} may not use node {name}; choose another one with --node",
             user.name

@@ -111,6 +111,24 @@ fn of_stacks(call: &str) -> Option<Guard> {
             it.stacks.iter_mut().for_each(|it| stack(scope, it));
         })
         .hiding_values(),
+        "Git/FollowBranch" => check::<v1::FollowBranchRequest>(|scope, it| scope.stack(&it.stack)),
+        "Git/UnfollowBranch" => {
+            check::<v1::UnfollowBranchRequest>(|scope, it| scope.stack(&it.stack)).hiding_values()
+        }
+        "Git/SyncStack" => check::<v1::SyncStackRequest>(|scope, it| scope.stack(&it.stack)).hiding_values(),
+        "Git/GetRunOutput" => check::<v1::GetRunOutputRequest>(|scope, it| scope.stack(&it.stack)),
+        "Git/ListFollowedStacks" => filter::<v1::ListFollowedStacksResponse>(|scope, it| {
+            it.stacks.retain(|stack| scope.sees(Kind::Stack, &stack.name));
+            for stack in &mut it.stacks {
+                stack.runs.retain(|run| scope.sees(Kind::Stack, &run.stack));
+                messages(
+                    scope,
+                    &format!("{}_", stack.name),
+                    stack.runs.iter_mut().map(|run| &mut run.message),
+                );
+            }
+        })
+        .hiding_values(),
         _ => return None,
     })
 }

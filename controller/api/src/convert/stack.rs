@@ -1,7 +1,8 @@
 //! Stacks as they go out.
 
+use controller_core::object::git::Commit;
 use controller_core::rollout::{self, Next};
-use controller_core::{Action, Difference, Stack, StackRevision, StackState, State, Timestamp};
+use controller_core::{Action, Difference, Stack, StackRevision, StackState, State, Timestamp, preview};
 use proto::v1::{self, stack_difference, stack_revision};
 
 /// A stack, with its services as they are now.
@@ -13,6 +14,8 @@ pub fn stack(state: &State, stack: &Stack, now: Timestamp) -> v1::Stack {
         version: stack.version,
         revisions: stack.revisions.iter().map(revision).collect(),
         services: services.into_iter().map(|service| super::service(state, service, now)).collect(),
+        preview_of: state.preview(&stack.name).map(|preview| preview.of.clone()).unwrap_or_default(),
+        expires_at_ms: preview::expiry(state, &stack.name).unwrap_or_default().0,
         progress: match rollout::next(state, stack, now) {
             Some(Next::Wait(message)) => message,
             _ => String::new(),
@@ -37,7 +40,14 @@ fn revision(revision: &StackRevision) -> v1::StackRevision {
         message: revision.message.clone(),
         differences: revision.differences.iter().map(difference).collect(),
         restores: revision.restores.unwrap_or_default(),
+        commit: revision.commit.as_ref().map(commit),
     }
+}
+
+/// A commit in git, as a message.
+pub fn commit(commit: &Commit) -> v1::GitCommit {
+    let Commit { id, subject, branch, is_dirty } = commit.clone();
+    v1::GitCommit { id, subject, branch, is_dirty }
 }
 
 /// One planned change of a stack, as a message.

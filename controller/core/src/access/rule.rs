@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use container_spec::{image, pattern};
 
-use crate::object::{User, UserRole};
+use crate::object::{Node, User, UserRole};
 use crate::refusal::Refusal;
 use crate::spec::Subnet;
 
@@ -135,6 +135,13 @@ pub fn node_labels(user: &User) -> impl Iterator<Item = (&str, &str)> {
     rules
         .filter_map(|rule| rule.strip_prefix("node-label="))
         .map(|label| label.split_once('=').unwrap_or((label, "")))
+}
+
+/// Whether these labels let a user use a node.
+#[must_use]
+pub fn allows_node(user: &User, node: &Node) -> bool {
+    let mut labels = node_labels(user).peekable();
+    labels.peek().is_none() || labels.any(|(key, value)| node.label(key).eq_ignore_ascii_case(value))
 }
 
 #[cfg(test)]

@@ -96,7 +96,7 @@ fn set_person(state: &mut State, new: &User, person: &Person) -> Result<Vec<Even
     Ok([vec![Event::Noted], propagate(state)].concat())
 }
 
-fn log_in(
+pub(crate) fn log_in(
     state: &mut State,
     id: &str,
     session: &Session,
@@ -125,7 +125,7 @@ fn is_valid(state: &State, session: &Session) -> bool {
 }
 
 /// Ends sessions, with those of their dashboard links and with their registry tokens.
-fn end_sessions(state: &mut State, has_ended: impl Fn(&str, &Session) -> bool) {
+pub(crate) fn end_sessions(state: &mut State, has_ended: impl Fn(&str, &Session) -> bool) {
     let all = state.sign_on.sessions.clone();
     let parent_has_ended = |parent: &String| all.get(parent).is_none_or(|session| has_ended(parent, session));
     for (id, session) in &all {

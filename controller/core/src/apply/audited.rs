@@ -4,7 +4,7 @@
 use crate::command::{Command, VolumeChange};
 use crate::event::Event;
 use crate::object::alert::AlertChange;
-use crate::object::{ADMIN, StackState, StackStep, User, sign_on};
+use crate::object::{ADMIN, StackState, StackStep, User, git, preview, sign_on};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::state::audit::write;
@@ -116,6 +116,20 @@ fn audited(state: &State, command: &Command) -> AuditedAction {
         Command::UpdateFile { id, .. } => plain("update", file(id)),
         Command::RemoveFile { id } => plain("remove", file(id)),
         Command::ChangeStack { name, step, .. } => plain(stack_action(step), format!("stack {name}")),
+        Command::ChangePreview(preview::Change::Extend { stack, .. }) => {
+            plain("extend", format!("preview {stack}"))
+        }
+        Command::ChangeFollow(change) => match &change.step {
+            git::Step::Follow { source, .. } => {
+                let user = state.user_name(source.user.as_str()).unwrap_or_default();
+                plain(
+                    "follow",
+                    format!("{} {} with stack {} as {user}", source.url, source.branch, change.stack),
+                )
+            }
+            git::Step::Unfollow => plain("unfollow", format!("stack {}", change.stack)),
+            _ => plain("sync", format!("stack {}", change.stack)),
+        },
         Command::CreateUser { user } => plain("create", with_rights(user)),
         Command::UpdateUser { user } => plain("update", with_rights(user)),
         Command::RemoveUser { name } => plain("remove", format!("user {name}")),

@@ -106,7 +106,10 @@ pub(super) fn remove(state: &mut State, id: FileId) -> Result<Vec<Event>, Refusa
     let Some(file) = state.file(&id) else {
         return Err(Refusal::NotFound { object: format!("secret or config {id}") });
     };
-    let by: Vec<String> = users(state, id).collect();
+    let following = state.follows().filter(|(_, follow)| follow.source.secrets().any(|secret| secret == id));
+    let by: Vec<String> = users(state, id)
+        .chain(following.map(|(stack, _)| format!("the git source of stack {stack}")))
+        .collect();
     if !by.is_empty() {
         return Err(Refusal::InUse { object: named(file), by });
     }

@@ -35,8 +35,16 @@ pub(super) fn change(
     // A stack that is removed and deployed again must not have the version of an old plan.
     stack.version = next.version;
     let is_removed = stack.rollout.is_none() && stack.revisions.last().is_some_and(is_removal);
+    if let StackStep::Begin { revision, .. } = step {
+        super::preview::keep_for_successor(&mut next, name);
+        if is_removal(revision) {
+            // The next push would bring it back.
+            crate::git::apply::unfollow(&mut next, name);
+        }
+    }
     if is_removed {
         next.stacks.remove_mut(name);
+        events.extend(super::preview::begin_cleanup(&mut next, name, at));
     } else {
         next.stacks.insert_mut(name.to_owned(), Arc::new(stack));
     }

@@ -16,6 +16,7 @@ impl Command {
     pub fn time(&self) -> Option<Timestamp> {
         match self {
             Self::Plan(plan) => Some(plan.at),
+            Self::ChangeFollow(change) => Some(change.at),
             Self::By { at, .. }
             | Self::AdmitController { at, .. }
             | Self::AdmitNode { at, .. }

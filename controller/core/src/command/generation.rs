@@ -38,6 +38,7 @@ impl Command {
                 crate::object::underlay::Change::Set { .. } | crate::object::underlay::Change::FinishSwitch,
             ) => generation::UNDERLAY,
             Self::ChangeAccess(_) => generation::TEAMS,
+            Self::ChangePreview(_) | Self::ChangeFollow(_) => generation::GIT,
             Self::EndCanary { .. } => 10,
             Self::ChangeProtection { change, .. } => change.generation(),
             Self::ChangeVolume { change, .. } => change.generation(),

@@ -138,7 +138,12 @@ fn stack_step(state: &State, name: &str, step: &StackStep) -> Option<Record> {
     };
     let number = last.number;
     let record = |action, predicate: &str| {
-        Record::new("stack", name, action, predicate).with("revision", &number.to_string())
+        let record = match &last.commit {
+            Some(commit) => Record::new("stack", name, action, &format!("{predicate} (commit {commit})"))
+                .with("commit", &commit.id),
+            None => Record::new("stack", name, action, predicate),
+        };
+        record.with("revision", &number.to_string())
     };
     Some(match (last.state, last.restores) {
         _ if matches!(step, StackStep::Advance { .. }) => return None,

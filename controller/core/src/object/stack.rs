@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::ServiceId,
-    object::{Sealed, TaskFile},
+    object::{Sealed, TaskFile, git::Commit},
+    refusal::Refusal,
     spec::{NetworkSpec, ServiceSpec},
     time::Timestamp,
 };
@@ -51,6 +52,9 @@ pub struct StackRevision {
     pub restores: Option<u64>,
     /// What the stack consists of afterwards.
     pub content: Arc<StackContent>,
+    /// What it deploys, if that is in git.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Commit>,
 }
 
 impl StackRevision {
@@ -210,6 +214,19 @@ pub enum StackStep {
 }
 
 impl Stack {
+    /// Checks the name of a new stack.
+    ///
+    /// # Errors
+    /// With the rule.
+    pub fn check_name(name: &str) -> Result<(), Refusal> {
+        let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+        if (1..=60).contains(&name.len()) && name.bytes().all(is_inner) && !name.starts_with(['-', '_']) {
+            return Ok(());
+        }
+        let rule = "a stack's name must be 1 to 60 characters of a-z, 0-9, \"-\" and \"_\", beginning with a letter or digit";
+        Err(Refusal::Malformed(rule.to_owned()))
+    }
+
     /// The revision that is deployed, or was before the one in progress.
     #[must_use]
     pub fn current(&self) -> Option<&StackRevision> {

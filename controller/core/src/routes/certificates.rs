@@ -46,6 +46,7 @@ pub struct Host<'a> {
     /// What is kept for it.
     pub kept: &'a HostCertificate,
     wildcard: Option<Wildcard<'a>>,
+    is_of_preview: bool,
     routing: &'a Routing,
     now: Timestamp,
 }
@@ -92,6 +93,8 @@ pub struct Problem {
 pub fn hosts(state: &State, now: Timestamp) -> Vec<Host<'_>> {
     let routing = state.routing();
     let routed = routes::secure_hosts(state);
+    let of_previews = state.routes().filter(|(service, _)| state.is_preview(service.spec.stack()));
+    let of_previews: BTreeSet<&str> = of_previews.map(|(_, route)| route.host.as_str()).collect();
     let hosts = routed.iter().map(|(&name, &tls)| Host {
         name,
         tls,
@@ -102,6 +105,7 @@ pub fn hosts(state: &State, now: Timestamp) -> Vec<Host<'_>> {
             kept: kept(routing, name),
             tls: routed.get(name).copied(),
         }),
+        is_of_preview: of_previews.contains(name),
         routing,
         now,
     });
@@ -387,6 +391,7 @@ impl<'a> Host<'a> {
         Some(match self.accepted().any(|issued| self.now < issued.renew_at) {
             true if self.kept.must_renew => Urgency::Requested,
             true => Urgency::Advised,
+            false if self.is_of_preview => Urgency::Preview,
             false => Urgency::Needed,
         })
     }

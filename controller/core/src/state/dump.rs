@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{NodeId, ServiceId, TaskId};
 use crate::object::alert::Alerting;
 use crate::object::cluster_volume::ClusterVolume;
+use crate::object::git::Follow;
+use crate::object::preview::Preview;
 use crate::object::protection::Protection;
 use crate::object::registry::Registry;
 use crate::object::routing::Routing;
@@ -19,7 +21,7 @@ use crate::object::{
     AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task, TaskSpec,
     Token, User, Volume,
 };
-use crate::state::{Index, State};
+use crate::state::{Index, State, Table};
 
 /// A dump that contradicts itself.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,6 +74,10 @@ pub(super) struct Dump {
     containers: Vec<Arc<AttachedContainer>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stacks: Vec<Arc<Stack>>,
+    #[serde(skip_serializing_if = "is_unused")]
+    previews: Table<String, Preview>,
+    #[serde(skip_serializing_if = "is_unused")]
+    follows: Table<String, Follow>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     volumes: Vec<Arc<Volume>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -110,6 +116,8 @@ impl From<State> for Dump {
             trust: state.trust,
             sign_on: state.sign_on,
             isolated: state.isolated,
+            previews: state.previews,
+            follows: state.follows,
             followed: state.followed.iter().map(|(id, last)| (*id, last.clone())).collect(),
             tokens: state.tokens.values().cloned().collect(),
             controllers: state.controllers.values().cloned().collect(),
@@ -147,6 +155,8 @@ impl TryFrom<Dump> for State {
             trust: dump.trust,
             sign_on: dump.sign_on,
             isolated: dump.isolated,
+            previews: dump.previews,
+            follows: dump.follows,
             followed: dump.followed.into_iter().collect(),
             last_controller: dump.last_controller,
             slot_nodes: dump.slot_nodes.into_iter().collect(),

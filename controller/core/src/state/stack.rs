@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     ids::ServiceId,
-    object::{STACK_LABEL, Service, Stack},
+    object::{STACK_LABEL, Service, Stack, git::Follow, preview::Preview},
     spec::ContainerSpec,
     state::State,
 };
@@ -32,6 +32,34 @@ impl State {
     pub fn stack_names(&self) -> BTreeSet<&str> {
         let labels = self.services().filter_map(|service| service.spec.labels.get(STACK_LABEL));
         self.stacks.keys().chain(labels).map(String::as_str).collect()
+    }
+
+    /// What makes this stack a preview. It outlasts the stack until all nodes have cleaned up.
+    #[must_use]
+    pub fn preview(&self, stack: &str) -> Option<&Arc<Preview>> {
+        self.previews.get(stack)
+    }
+
+    /// All previews, by the names of their stacks.
+    pub fn previews(&self) -> impl Iterator<Item = (&String, &Arc<Preview>)> {
+        self.previews.iter()
+    }
+
+    /// Whether a preview of this name runs.
+    #[must_use]
+    pub fn is_preview(&self, stack: &str) -> bool {
+        self.preview(stack).is_some_and(|preview| preview.cleanup.is_none())
+    }
+
+    /// What this stack follows in git.
+    #[must_use]
+    pub fn follow(&self, stack: &str) -> Option<&Arc<Follow>> {
+        self.follows.get(stack)
+    }
+
+    /// All stacks that follow git, by name.
+    pub fn follows(&self) -> impl Iterator<Item = (&String, &Arc<Follow>)> {
+        self.follows.iter()
     }
 
     /// The services that carry the label of a stack.

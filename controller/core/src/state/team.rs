@@ -6,10 +6,11 @@ use crate::spec::ServiceSpec;
 use crate::spec::container::ORIGIN_STACK_LABEL;
 
 impl State {
-    /// Whether a user of some stacks may change the service, or could when it last changed.
+    /// Whether a user of some stacks may change the service, or could when it last changed. A preview counts as a team.
     #[must_use]
     pub fn is_team_service(&self, service: &Service) -> bool {
         self.isolated.get(&service.id) == Some(&service.spec_version)
+            || self.is_preview(service.spec.stack())
             || self.users().any(|user| is_operated_by(service, user))
     }
 

@@ -78,6 +78,13 @@ pub fn is_gone(state: &State, volume: &ClusterVolume) -> bool {
     volume.holder.is_some_and(|holder| state.node(&holder).is_none())
 }
 
+/// Whether its node is copying another volume or a backup into it.
+pub(crate) fn is_being_filled(state: &State, volume: &ClusterVolume) -> bool {
+    matches!(volume.pending, Some(Pending::Create(Some(_))))
+        && volume.error.is_empty()
+        && !failover::is_lost(state, volume)
+}
+
 /// The node whose disk takes over from a holder that is gone, unless another one may have later data.
 pub(crate) fn successor<'a>(state: &'a State, volume: &ClusterVolume) -> Option<&'a Arc<Node>> {
     let is_outdated = protection::in_trash(state, &volume.name)

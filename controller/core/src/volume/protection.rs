@@ -72,9 +72,25 @@ pub fn recovery_node<'a>(state: &'a State, name: &str, now: Timestamp) -> Option
 /// A volume's own policy, or else the cluster's.
 #[must_use]
 pub fn backup_of<'a>(state: &'a State, volume: &'a ClusterVolume) -> Option<&'a Backup> {
-    let policy =
-        state.protection.policy.as_ref().filter(|_| !volume.ownership.opts_out && !volume.is_elsewhere);
+    let policy = state
+        .protection
+        .policy
+        .as_ref()
+        .filter(|_| !volume.ownership.opts_out && !volume.is_elsewhere && !is_of_preview(state, volume));
     volume.options.backup.as_ref().or(policy.map(|policy| &policy.backup))
+}
+
+/// Whether it is deleted with a preview. One that was renamed, or has passed to another stack, is not.
+pub(crate) fn is_of_preview(state: &State, volume: &ClusterVolume) -> bool {
+    let prefixes = volume.name.match_indices('_').map(|(end, _)| &volume.name[..end]);
+    prefixes.filter(|stack| state.preview(stack).is_some()).any(|stack| belongs_to(state, volume, stack))
+}
+
+fn belongs_to(state: &State, volume: &ClusterVolume, stack: &str) -> bool {
+    match owner::stack_of(volume) {
+        "" => state.volume(stack, &volume.name).is_some(),
+        owner => owner == stack,
+    }
 }
 
 /// The secret of a backup, and its version: the one that its stack was last given, unless it was updated by hand since.
@@ -92,10 +108,7 @@ pub fn secret<'a>(state: &'a State, name: &str) -> Option<(&'a Arc<File>, u64)> 
 
 /// The volumes that a stack mounts or has left behind, except another stack's.
 pub fn of_stack<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Arc<ClusterVolume>> {
-    state.known_volumes().filter(move |volume| match owner::stack_of(volume) {
-        "" => state.volume(stack, &volume.name).is_some(),
-        owner => owner == stack,
-    })
+    state.known_volumes().filter(move |volume| belongs_to(state, volume, stack))
 }
 
 /// The titles of the volumes and written paths of stacks that have no backups, and have not opted out.
@@ -118,7 +131,11 @@ pub fn unprotected(state: &State, stack: Option<&str>) -> BTreeSet<String> {
         }
     };
     let records = state.volumes().filter(|record| stack.is_none_or(|stack| record.stack == stack));
-    records.filter(is_unprotected).map(|record| record.title()).collect()
+    records
+        .filter(|record| state.preview(&record.stack).is_none())
+        .filter(is_unprotected)
+        .map(|record| record.title())
+        .collect()
 }
 
 /// What no backup of the cluster has either: the nodes' own volumes of other services, and images that were put on nodes by hand.

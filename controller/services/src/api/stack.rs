@@ -4,7 +4,9 @@ mod compose;
 mod content;
 mod describe;
 mod folders;
+mod network;
 mod plan;
+mod preview;
 mod rights;
 
 use std::sync::Arc;
@@ -129,7 +131,10 @@ impl Stacks for StacksApi {
         let context = self.context.clone();
         let caller = Caller::of(request.extensions())?;
         let name = request.into_inner().stack;
-        find(&context.store.state(), &name)?;
+        let state = context.store.state();
+        if state.preview(&name).is_none() {
+            find(&state, &name)?;
+        }
         let (sender, answers) = mpsc::channel(1);
         tokio::spawn(async move {
             let end = tokio::select! {
@@ -200,7 +205,11 @@ async fn begin(
     let warnings = plan.warnings.clone();
     // Where data is stays true, whatever becomes of the deploy.
     record::record_volumes(&context.volumes, std::mem::take(&mut plan.data)).await?;
+    let extension = plan.extension();
     let Some(command) = plan.into_command() else {
+        if let Some(command) = extension {
+            context.store.propose_as(caller, command).await?;
+        }
         return Ok(v1::ChangeStackResponse { revision: 0, warnings });
     };
     context.store.propose_as(caller, command).await?;
@@ -239,6 +248,10 @@ async fn watch(
     loop {
         changes.borrow_and_update();
         let state = context.store.state();
+        if controller_core::preview::is_being_cleaned_up(&state, name, clock()) {
+            tokio::time::sleep(MERGE).await;
+            continue;
+        }
         let Some(stack) = state.stack(name) else { return ApiError::not_found("stack", name) };
         let began = Instant::now();
         let stack = Some(shown(&state, caller, stack));

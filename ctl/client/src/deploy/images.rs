@@ -10,6 +10,7 @@ use container_spec::trust::Policy;
 use proto::v1::{Node, ServiceSpec, node::Availability};
 
 use super::builder::{Builder, Share};
+use super::preview::{self, Hosts};
 use super::{image_of, sources};
 use crate::build::compose::ImageIds;
 use crate::build::{Outcome, Request};
@@ -56,6 +57,7 @@ pub(super) async fn prepare(
     project: &Project,
     stack: &mut Translated,
     deployed: &[ServiceSpec],
+    hosts: &Hosts,
     builds: bool,
 ) -> Result<Option<LocalImages>, CommandError> {
     let model = &project.model;
@@ -81,7 +83,7 @@ pub(super) async fn prepare(
         return built.map_or(Ok(None), |(key, ..)| Err(project.locate(key, "build", ship::no_node())));
     };
     // All builds first: a service may use the image that another one builds.
-    let mut made = make_all(client, project, &mut builder, &services, builds).await?;
+    let mut made = make_all(client, project, &mut builder, &services, hosts, builds).await?;
     let mut sources = BTreeMap::new();
     for (key, service, spec) in services {
         let image = image_of(spec).to_owned();
@@ -141,6 +143,7 @@ async fn make_all(
     project: &Project,
     builder: &mut Builder,
     services: &[Candidate<'_>],
+    hosts: &Hosts,
     builds: bool,
 ) -> Result<BTreeMap<String, Made>, CommandError> {
     let mut made = BTreeMap::new();
@@ -163,7 +166,10 @@ async fn make_all(
             let mut name = image.to_owned();
             if builds {
                 let before = built_before.entry(share.builder.architecture.clone()).or_default();
-                let request = request(image, build, &project.model, share, before);
+                let mut request = request(image, build, &project.model, share, before);
+                if let (Ok(request), Some(_)) = (&mut request, project.files.preview()) {
+                    preview::restrict_build(request, hosts);
+                }
                 let outcome = async { share.builder.build(image, &request?).await }.await;
                 let outcome =
                     outcome.map_err(|error| if is_mixed { for_architecture(error, share) } else { error });
@@ -182,7 +188,8 @@ async fn make_all(
         }
         let digests: Option<Vec<String>> = digests.into_iter().collect();
         let sources_digest = digests.filter(|all| !all.is_empty()).map(|all| all.join("+"));
-        made.insert(image.to_owned(), Made { source: Source::join(image, parts).await?, sources_digest });
+        let name = preview::image_name(&project.files, key).unwrap_or_else(|| image.to_owned());
+        made.insert(image.to_owned(), Made { source: Source::join(&name, parts).await?, sources_digest });
     }
     Ok(made)
 }

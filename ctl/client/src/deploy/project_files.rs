@@ -12,7 +12,7 @@
 mod home;
 mod kept;
 mod layout;
-mod place;
+pub(super) mod place;
 pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -61,7 +61,9 @@ pub(super) async fn add(
     if stack.project_mounts.is_empty() {
         return Ok((Vec::new(), Vec::new()));
     }
-    let local = local(target, project.directory(), &stack.project_mounts).await?;
+    let mut local = local(target, project.directory(), &stack.project_mounts).await?;
+    // The stack that it previews may have bound the same folders.
+    local.is_only_node &= project.preview().is_none();
     home::settle(target, stack, &deployed, &local).await?;
     let outcome = layout::apply(project, stack, &deployed, &local)?;
     for folder in &outcome.missing_folders {

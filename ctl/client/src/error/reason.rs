@@ -20,11 +20,16 @@ pub enum Reason {
     /// The host has no agent for this user: there is no socket, nothing listens on it, or access is refused. No server
     /// sends this; it is set when connecting fails.
     NoAgent,
+    /// The connection broke during the call. No server sends this either.
+    ConnectionLost,
 }
 
 impl Reason {
     /// The reason of a status, if it has one that this version knows.
     pub fn of(status: &Status) -> Option<Self> {
+        if std::error::Error::source(status).is_some() {
+            return Some(Self::ConnectionLost);
+        }
         let text = |key: &str| status.metadata().get(key).and_then(|value| value.to_str().ok());
         let Some(name) = text("roadstead-reason") else { return Self::of_release_9839070(status) };
         match ErrorReason::from_str_name(name)? {

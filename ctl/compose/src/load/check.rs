@@ -1,6 +1,7 @@
 //! Rules that only the merged model can be checked against: references, required keys, and keys that exclude each other.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use super::{SECTIONS, complete};
 use crate::error::{Error, suggestion};
@@ -205,4 +206,25 @@ fn cycles(model: &Node) -> Result<(), Error> {
         next = service.entries_of("depends_on").find_map(|(name, _)| waiting.get_key_value(name));
     }
     Ok(())
+}
+
+/// Refuses what a deploy would read outside of the repository.
+pub(super) fn paths(model: &Node, session: &crate::session::Session) -> Result<(), Error> {
+    let files = ["secrets", "configs"].into_iter().flat_map(|section| model.entries_of(section));
+    let mut paths: Vec<&Node> = files.filter_map(|(_, file)| file.get("file")).collect();
+    for (_, service) in model.entries_of("services") {
+        let mounts = service.items_of("volumes").iter().filter(|mount| mount.has(crate::node::RELATIVE));
+        paths.extend(mounts.filter_map(|mount| mount.get("source")));
+        let Some(build) = service.get("build") else { continue };
+        paths.extend(
+            build.entries_of("additional_contexts").map(|(_, context)| context).chain(build.get("context")),
+        );
+        session.check_inside(
+            &Path::new(build.text_of("context")).join(build.text_of("dockerfile")),
+            Some(&build.at),
+        )?;
+    }
+    paths
+        .iter()
+        .try_for_each(|path| session.check_inside(path.text().unwrap_or_default().as_ref(), Some(&path.at)))
 }

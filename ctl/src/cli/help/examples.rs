@@ -174,8 +174,23 @@ const EXAMPLES: &[Examples] = &[
         &["stack deploy", "deploy"],
         "# Build and deploy the compose.yaml of this folder
          ctl deploy
+         # A preview with its own URL, on a clone of the data of the stack staging
+         ctl deploy --preview pr-12 --data-from staging
          # Merge two files into the stack shop, without a question
          ctl deploy -f compose.yaml -f production.yaml --yes shop",
+    ),
+    of(
+        &["stack follow"],
+        "# Deploy each commit of main, with the rights of the user ci
+         ctl stack follow shop https://git.example.com/acme/shop.git --branch main --as ci
+         # A private repository, and a preview for each pull request
+         ctl stack follow shop https://git.example.com/shop --as ci --credential token --previews",
+    ),
+    of(
+        &["stack runs"],
+        "# List the runs of the stack shop, and read the build output of one
+         ctl stack runs shop
+         ctl stack runs shop 12",
     ),
     of(
         &["stack logs"],

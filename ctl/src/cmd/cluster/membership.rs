@@ -110,6 +110,7 @@ fn remember(global: &Global, made: &InitClusterResponse) -> Result<(), CommandEr
         cert: bundle.join("cert.pem"),
         key: bundle.join("key.pem"),
         agent: Some(cmd::agent_socket(global)?),
+        pem: None,
     };
     let path = context::path()?;
     let mut config = Config::load(&path)?;

@@ -1,8 +1,10 @@
 //! `ctl deploy`, `ctl stack plan` and `ctl stack diff`.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
-use ctl_client::deploy::{self, Options, ResolveImage};
+use container_spec::{ParseError, notation};
+use ctl_client::deploy::{self, Options, PreviewOptions, ResolveImage};
 use ctl_client::watch;
 
 use super::change::{self, RolloutFlags};
@@ -34,6 +36,33 @@ pub struct Source {
     /// The same as --resolve-image never
     #[arg(long, conflicts_with = "resolve_image")]
     no_resolve_image: bool,
+    /// How a preview is deployed.
+    #[command(flatten)]
+    previews: PreviewFlags,
+    /// Remove the preview with its data this long after this deploy (default: 3d)
+    #[arg(long, value_name = "DURATION", requires = "preview", value_parser = seconds)]
+    ttl: Option<u32>,
+}
+
+/// The options that previews have both by hand and for pull requests
+#[derive(Debug, Clone, clap::Args)]
+#[group(requires = "preview")]
+pub(super) struct PreviewFlags {
+    /// Start a preview's new volumes as clones of this stack's
+    #[arg(long, value_name = "STACK")]
+    pub(super) data_from: Option<String>,
+    /// Put a preview's hosts directly below this domain (default: LABEL.HOST for each host of the file)
+    #[arg(long, value_name = "DOMAIN")]
+    pub(super) preview_domain: Option<String>,
+    /// The most previews of one stack (default: 5)
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(super) max_previews: Option<u32>,
+}
+
+/// A duration of at least a second.
+pub(super) fn seconds(text: &str) -> Result<u32, ParseError> {
+    let seconds = u32::try_from(notation::duration(text)?.as_secs()).unwrap_or(u32::MAX);
+    Some(seconds).filter(|seconds| *seconds > 0).ok_or_else(|| "expected at least 1s".into())
 }
 
 impl Source {
@@ -49,6 +78,13 @@ impl Source {
             with_registry_auth: self.with_registry_auth,
             resolve_image,
             dry_run,
+            preview: PreviewOptions {
+                data_from: self.previews.data_from.clone().unwrap_or_default(),
+                domain: self.previews.preview_domain.clone().unwrap_or_default(),
+                ttl: Duration::from_secs(self.ttl.unwrap_or_default().into()),
+                max_previews: self.previews.max_previews.unwrap_or_default(),
+            },
+            commit: None,
         }
     }
 }

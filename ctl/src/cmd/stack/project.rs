@@ -27,6 +27,9 @@ pub(super) struct Files {
     /// Stack name, as in docker compose -p
     #[arg(long, short = 'p', value_name = "STACK", conflicts_with = "stack")]
     project_name: Option<String>,
+    /// Make it the preview STACK-LABEL, which has its own hosts and data, and expires
+    #[arg(long, value_name = "LABEL")]
+    preview: Option<String>,
     /// Stack name (default: `name` in the file, else the name of its directory)
     stack: Option<String>,
 }
@@ -48,6 +51,8 @@ impl Files {
             env_files: self.env_file.clone(),
             profiles: self.profile.clone(),
             environment: environment.collect(),
+            preview: self.preview.clone(),
+            repository: None,
         })
     }
 }

@@ -48,11 +48,22 @@ pub(super) fn plan(stack: &str, differences: &[StackDifference], volumes: &[Stri
     [format!("{stack}: {}", summary(differences))].into_iter().chain(lines).collect::<Vec<_>>().join("\n")
 }
 
-/// `shop: web 3/3  db 1/1`, and where it is reached.
 pub(super) fn print_stack(format: Format, stack: &Stack) {
     if format == Format::Json {
         return output::json(&StackRow::from(stack));
     }
+    output::line(&self::stack(stack));
+    if stack.expires_at_ms != 0 {
+        let end = ctl_client::view::time::rfc3339(stack.expires_at_ms);
+        output::note(&format!(
+            "this preview and its data are deleted at {end}, or by:  ctl stack rm {}",
+            stack.name
+        ));
+    }
+}
+
+/// `shop: web 3/3  db 1/1`, and where it is reached.
+pub(super) fn stack(stack: &Stack) -> String {
     let count = |service: &Service| {
         let spec = service.spec.as_ref()?;
         let name = local_name(&stack.name, &spec.name);
@@ -67,7 +78,7 @@ pub(super) fn print_stack(format: Format, stack: &Stack) {
     };
     let counts: Vec<_> = stack.services.iter().filter_map(count).collect();
     let line = format!("{}: {}     {}", stack.name, counts.join("  "), addresses(stack).join("  "));
-    output::line(line.trim_end());
+    line.trim_end().to_owned()
 }
 
 #[cfg(test)]

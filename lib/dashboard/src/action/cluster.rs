@@ -19,6 +19,8 @@ pub(super) async fn roll_back_stack(view: &View, plan: &mut Plan) -> Result<Step
     let to = view.url.number("value").unwrap_or(0);
     let change = Some(v1::StackChange {
         roll_back_volumes: false,
+        commit: None,
+        preview: None,
         stack: name.to_owned(),
         to: Some(v1::stack_change::To::RollBack(to)),
     });

@@ -7,7 +7,7 @@ use proto::v1::stack_revision::State;
 use proto::v1::{self, Stack, StackRevision, UsageKind};
 use tonic::Status;
 
-use super::{Page, events, findings, services};
+use super::{Page, events, findings, runs, services};
 use crate::objects::{self, differences, spec};
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{CPU, Graphs, MEMORY, REQUESTS};
@@ -25,6 +25,10 @@ async fn all(view: &View) -> Result<BTreeMap<String, Stack>> {
         stacks.entry(name.clone()).or_insert(Stack { name, ..Stack::default() }).services.push(service);
     }
     stacks.extend(listed.into_iter().map(|stack| (stack.name.clone(), stack)));
+    // One whose first commit has not been deployed has only runs.
+    for v1::FollowedStack { name, .. } in runs::followed(view, "").await {
+        stacks.entry(name.clone()).or_insert(Stack { name, ..Stack::default() });
+    }
     Ok(stacks)
 }
 
@@ -59,7 +63,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
             figures.clone().filter_map(figure).reduce(|a, b| a + b)
         };
         html! {
-            td { (ui::link("stacks", &stack.name)) }
+            td { (ui::link("stacks", &stack.name)) @if !stack.preview_of.is_empty() { span.muted { " preview" } } }
             td { (state(view, stack)) }
             td.num { (stack.services.len()) }
             td.num.wide { (ui::figure(total(|it| it.cpu_cores), format::percent)) }
@@ -100,8 +104,15 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     let parts = vec![
         html! {
             (findings::of(view, "stack", name).await) @if !stack.progress.is_empty() { p.notice.busy { (stack.progress) } }
+            @if !stack.preview_of.is_empty() {
+                p.notice {
+                    "A preview of " (stack.preview_of) ". It is deleted with its data "
+                    @if stack.expires_at_ms == 0 { "when its pull request is closed" } @else { "on " (ui::time(stack.expires_at_ms, "exact")) } "."
+                }
+            }
         },
         ui::panel("Services", list::filter(&view.url), Ok(services)),
+        runs::panel(view, &stack).await,
         graphs,
         html! { .columns { (ui::panel("Deploys", "", Ok(deploys(view, &stack)))) (events) } },
     ];
@@ -126,6 +137,7 @@ fn deploys(view: &View, stack: &Stack) -> Markup {
                     summary {
                         strong { "Revision " (revision.number) } (outcome(revision))
                         span.muted { (ui::ago(revision.started_at_ms)) " by " (revision.user) }
+                        (runs::commit(revision.commit.as_ref()))
                     }
                     @if !revision.message.is_empty() { p.notice.warn { (revision.message) } }
                     (differences(&revision.differences))

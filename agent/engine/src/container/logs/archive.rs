@@ -141,6 +141,11 @@ impl LogArchive {
         delete(&self.dir);
     }
 
+    /// Deletes those of one stack.
+    pub(crate) fn clear_stack(&self, stack: &str) {
+        self.remove(self.list().iter().map(Arc::as_ref).filter(|log| log.stack.as_deref() == Some(stack)));
+    }
+
     fn trim(&self) {
         let Some(retention) = *self.retention.lock() else { return };
         let now_ms = now_ms();

@@ -33,6 +33,8 @@ pub fn is_staging(url: &str) -> bool {
 pub(super) enum Urgency {
     /// It has none, or two thirds of its life are over.
     Needed,
+    /// The same for a preview. Previews leave a reserve for other hosts.
+    Preview,
     /// An administrator asked for it earlier than that.
     Requested,
     /// The directory advised it earlier than that.
@@ -135,9 +137,10 @@ impl<'a> Ledger<'a> {
             (Limit::Accounts, _) => Some(10),
             (Limit::Orders, _) => is_all_on.then_some(300),
             (Limit::FailedValidations, _) => is_on.then_some(5),
+            (Limit::DomainCertificates, Urgency::Preview) => (is_all_on && !is_staging(url)).then_some(30),
             (Limit::DomainCertificates, _) => (is_all_on && !is_staging(url)).then_some(50),
             // Early renewals leave room for more urgent ones.
-            (Limit::HostCertificates, Urgency::Needed) => is_on.then_some(5),
+            (Limit::HostCertificates, Urgency::Needed | Urgency::Preview) => is_on.then_some(5),
             (Limit::HostCertificates, Urgency::Requested) => is_on.then_some(4),
             (Limit::HostCertificates, Urgency::Advised) => Some(3),
         };

@@ -10,11 +10,13 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_base::suggest;
 use controller_consensus::store::ProposeError;
+use controller_core::object::git::Commit;
+use controller_core::object::preview::Change as PreviewChange;
 use controller_core::rollout::{self, first_start};
 use controller_core::volume::survey::Survey;
 use controller_core::{
-    ADMIN, Action, Command, Difference, NetworkSpec, PublishedPort, Refusal, StackContent, StackNetwork,
-    StackRevision, StackState, StackStep, State, Timestamp, is_of_stack, routes, try_apply,
+    ADMIN, Action, Command, Difference, PublishedPort, Refusal, Stack, StackContent, StackRevision,
+    StackState, StackStep, State, Timestamp, generation, is_of_stack, routes, try_apply,
 };
 use controller_routes::check;
 use controller_volumes::api::{backup, cluster_volume, data};
@@ -23,7 +25,7 @@ use proto::v1;
 use proto::v1::stack_change::To;
 use tonic::Status;
 
-use super::{compose, content, describe, folders, rights};
+use super::{compose, content, describe, folders, network, preview, rights};
 use crate::api::follow::{self, Update};
 use crate::{Context, deploy};
 
@@ -51,17 +53,27 @@ impl Plan {
         for command in &mut self.setup {
             let Command::CreateNetwork { spec, .. } = command else { continue };
             if let Some(wanted) = content.networks.iter().find(|wanted| wanted.spec.name == spec.name) {
-                *spec = with_subnets(context, &state, wanted, content)?;
+                *spec = network::with_subnets(context, &state, wanted, content)?;
             }
             controller_core::apply(&mut state, command);
         }
         Ok(!compose::ports_in_use(&state).any(|taken| self.new_ports.iter().any(|port| port.overlaps(taken))))
     }
 
+    /// For a preview that is as wanted: its deploy still postpones its expiry.
+    pub(super) fn extension(&self) -> Option<Command> {
+        let Some(Command::ChangePreview(PreviewChange::Set { stack, expires, .. })) = self.setup.first()
+        else {
+            return None;
+        };
+        Some(Command::ChangePreview(PreviewChange::Extend { stack: stack.clone(), expires: *expires }))
+    }
+
     /// `None` when the stack exists and is as wanted.
     pub(super) fn into_command(self) -> Option<Command> {
         let Self { stack, version, revision, before, pending, setup, .. } = self;
-        let is_idle = revision.differences.is_empty() && setup.is_empty();
+        let is_idle = revision.differences.is_empty()
+            && setup.iter().all(|command| matches!(command, Command::ChangePreview(_)));
         if is_idle && version != 0 && revision.state != StackState::Removing {
             return None;
         }
@@ -88,7 +100,22 @@ pub(super) struct Trial<'a> {
     pub(super) notes: Vec<String>,
 }
 
-impl Trial<'_> {
+impl<'a> Trial<'a> {
+    fn new(context: &'a Context, caller: &'a Caller, stack: &'a str, state: &State, at: Timestamp) -> Self {
+        Self {
+            context,
+            caller,
+            stack,
+            at,
+            state: state.clone(),
+            warnings: Vec::new(),
+            setup: Vec::new(),
+            is_rollback: false,
+            new_ports: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
     /// Adds a command to the beginning of the revision.
     pub(super) fn set_up(&mut self, command: Command) -> Result<(), ApiError> {
         try_apply(&mut self.state, &command).map_err(ProposeError::Refused)?;
@@ -127,11 +154,17 @@ pub(super) async fn plan(
 ) -> Result<Plan, Status> {
     let to = change.to.ok_or_else(|| Status::invalid_argument("change: must deploy, roll back or remove"))?;
     let goal = match to {
-        To::Deploy(spec) => Goal::Deploy(spec),
+        To::Deploy(spec) => Goal::Deploy { spec, preview: change.preview },
         To::RollBack(number) => Goal::RollBack { number, with_volumes: change.roll_back_volumes },
         To::Remove(_) => Goal::Remove,
     };
-    Box::pin(plan_goal(context, caller, change.stack, goal)).await
+    let mut plan = Box::pin(plan_goal(context, caller, change.stack, goal)).await?;
+    // An older controller would lose it, and a deploy must work during an upgrade.
+    if let Some(given) = change.commit.filter(|_| context.store.state().records(generation::GIT)) {
+        let commit = Commit::new(&given.id, &given.subject, &given.branch);
+        plan.revision.commit = commit.map(|commit| Commit { is_dirty: given.is_dirty, ..commit });
+    }
+    Ok(plan)
 }
 
 /// The command that rolls out new digests of the tags that a stack's services follow. Whoever set that up has been
@@ -148,43 +181,39 @@ pub(crate) async fn plan_updates(
 }
 
 enum Goal<'a> {
-    Deploy(v1::StackSpec),
+    Deploy { spec: v1::StackSpec, preview: Option<v1::PreviewRequest> },
     RollBack { number: u64, with_volumes: bool },
     Remove,
     Updates(&'a [Update]),
 }
 
 async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<'_>) -> Result<Plan, Status> {
-    let state = context.store.state();
+    let mut state = context.store.state();
     let at = clock();
     let is_removal = matches!(goal, Goal::Remove);
     admit(&state, caller, &name, is_removal)?;
-    let stack = state.stack(&name);
+    let stack = state.stack(&name).cloned();
+    let stack = stack.as_deref();
     let before = content::live(&state, &name);
-    let warnings = Vec::new();
-    let setup = Vec::new();
     let is_rollback = matches!(goal, Goal::RollBack { .. });
-    let mut trial = Trial {
-        context,
-        caller,
-        stack: &name,
-        at,
-        state: state.clone(),
-        warnings,
-        setup,
-        is_rollback,
-        new_ports: Vec::new(),
-        notes: Vec::new(),
-    };
+    let mut trial = Trial { is_rollback, ..Trial::new(context, caller, &name, &state, at) };
     let number = stack.and_then(|stack| stack.revisions.last()).map_or(1, |last| last.number + 1);
     let mut revision =
         StackRevision { number, user: user_name(&state, caller), started_at: at, ..StackRevision::default() };
     let mut folders = Vec::new();
     let mut wanted = match goal {
-        Goal::Updates(updates) => content::updated(&mut trial, &before, updates)?,
-        Goal::Deploy(mut spec) => {
+        Goal::Updates(updates) => {
+            revision.commit = stack.and_then(|stack| stack.current()?.commit.clone());
+            content::updated(&mut trial, &before, updates)?
+        }
+        Goal::Deploy { mut spec, preview } => {
             folders.append(&mut spec.folders);
-            content::asked(&mut trial, &before, spec).await?
+            preview::mark(&mut trial, preview.as_ref())?;
+            let wanted = content::asked(&mut trial, &before, spec).await?;
+            if let Some(preview) = &preview {
+                preview::clone_data(&mut trial, &mut state, preview, &wanted).await?;
+            }
+            wanted
         }
         Goal::RollBack { number, with_volumes } => {
             let earlier = earlier(&state, &name, number)?;
@@ -198,6 +227,7 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
                 trial.warnings.extend(warnings.map_err(about("service", &service.spec.name))?);
             }
             revision.restores = Some(earlier.number);
+            revision.commit.clone_from(&earlier.commit);
             content::rolled_back(&mut trial, &earlier.content, with_volumes)
         }
         Goal::Remove if stack.is_none() && before == StackContent::default() => {
@@ -226,7 +256,7 @@ async fn try_out(
     wanted: &mut StackContent,
 ) -> Result<(Vec<Difference>, Survey), Status> {
     for network in &wanted.networks {
-        self::network(trial, network, wanted)?;
+        network::plan(trial, network, wanted)?;
     }
     for service in &mut wanted.services {
         compose::check_addresses(trial, &mut service.spec);
@@ -269,6 +299,7 @@ async fn find_data(
         service.spec = spec;
     }
 
+    preview::check_found(trial, &mut survey)?;
     let specs: Vec<_> = wanted.services.iter().map(|service| &service.spec).collect();
     let overridden = specs.iter().filter(|spec| data::overrides_start_first(live, spec, true));
     let overridden: Vec<&str> = overridden.map(|spec| spec.name.as_str()).collect();
@@ -285,8 +316,10 @@ async fn find_data(
         trial: &trial.state,
         wanted,
     };
-    let warnings = Box::pin(deploy.describe(&mut survey)).await?;
-    trial.warnings.extend(warnings);
+    if !trial.state.is_preview(trial.stack) {
+        let warnings = Box::pin(deploy.describe(&mut survey)).await?;
+        trial.warnings.extend(warnings);
+    }
     survey.places.append(&mut trial.notes);
     Ok(survey)
 }
@@ -299,12 +332,7 @@ fn port_warning(state: &State, stack: &str, wanted: &StackContent) -> Option<Str
 
 /// Refuses what can be refused without looking at the content.
 fn admit(state: &State, caller: &Caller, name: &str, is_removal: bool) -> Result<(), Status> {
-    let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
-    if !(1..=60).contains(&name.len()) || !name.bytes().all(is_inner) || name.starts_with(['-', '_']) {
-        return Err(Status::invalid_argument(
-            "a stack's name must be 1 to 60 characters of a-z, 0-9, \"-\" and \"_\", beginning with a letter or digit",
-        ));
-    }
+    Stack::check_name(name).map_err(ApiError::from)?;
     rights::check_stack(state, caller, name)?;
     let busy = state.stack(name).filter(|stack| stack.rollout.is_some() && !is_removal);
     match busy.and_then(|stack| stack.revisions.last()) {
@@ -330,50 +358,6 @@ fn earlier(state: &State, name: &str, number: u64) -> Result<StackRevision, Stat
         return Err(Status::failed_precondition(why));
     }
     Ok(revision.clone())
-}
-
-/// A new network, with free subnets where it names none.
-fn with_subnets(
-    context: &Context,
-    state: &State,
-    wanted: &StackNetwork,
-    content: &StackContent,
-) -> Result<NetworkSpec, Status> {
-    let mut spec = wanted.spec.clone();
-    let services = content.services.iter().map(|service| &service.spec);
-    let attached = services.filter(|service| service.networks.iter().any(|asked| asked.network == spec.name));
-    let members = attached.map(|service| 1 + u64::from(service.replicas)).sum();
-    let chosen = context.pools.complete_for(state, &mut spec, wanted.ipv4, wanted.ipv6, members);
-    chosen.map_err(ProposeError::Refused).map_err(about("network", &spec.name))?;
-    Ok(spec)
-}
-
-/// Creates a network that is missing. One that exists cannot change while tasks are on it.
-fn network(trial: &mut Trial<'_>, wanted: &StackNetwork, content: &StackContent) -> Result<(), Status> {
-    let name = &wanted.spec.name;
-    let Some(live) = trial.state.network_by_name(name) else {
-        let spec = with_subnets(trial.context, &trial.state, wanted, content)?;
-        let create = Command::CreateNetwork { id: trial.context.ids.network(), spec, at: trial.at };
-        return trial.set_up(create).map_err(about("network", name));
-    };
-    if !is_of_stack(&live.spec.labels, trial.stack) {
-        return Err(foreign("network", name));
-    }
-    let has = |is_ipv4| live.spec.pools.iter().any(|pool| pool.subnet.base().is_ipv4() == is_ipv4);
-    let asks = |is_ipv4| wanted.spec.pools.iter().any(|pool| pool.subnet.base().is_ipv4() == is_ipv4);
-    let has_pools = wanted.spec.pools.iter().all(|pool| live.spec.pools.contains(pool))
-        && (has(true), has(false)) == (wanted.ipv4 || asks(true), wanted.ipv6 || asks(false));
-    let settings = |spec: &NetworkSpec| (spec.internal, spec.encrypted, spec.mtu);
-    if !has_pools
-        || settings(&live.spec) != settings(&wanted.spec)
-        || wanted.spec.attachable && !live.spec.attachable
-    {
-        return Err(Status::failed_precondition(format!(
-            "network {name} exists with other settings, and a network cannot be changed; give it a new name in \
-             the file, and the services will move to the new one"
-        )));
-    }
-    Ok(())
 }
 
 /// What happens to the services that stay or come. Those that go do so last, unless they hold a port or address that
@@ -431,6 +415,7 @@ fn try_services(
         .map_err(about::<ApiError>("service", &name))?;
         let Some(new) = state.service_by_name(&name) else { continue };
         let same_image = old.filter(|old| old.template.digest == new.template.digest);
+        access::check_preview(&state, &new.spec)?;
         access::check_spec(live, trial.caller, &new.spec, same_image.map(|old| &old.spec))?;
         access::check_image(live, trial.caller, &new.spec, new.template.digest.is_some())?;
         if old.is_some_and(|old| old.template != new.template) {

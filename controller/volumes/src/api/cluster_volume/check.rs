@@ -42,12 +42,7 @@ pub(crate) async fn ask<T>(
 }
 
 /// Fails unless a node has the programs and the room for such a volume.
-pub(super) async fn node(
-    context: &Context,
-    node: &Node,
-    name: &str,
-    options: &Options,
-) -> Result<(), ApiError> {
+pub async fn node(context: &Context, node: &Node, name: &str, options: &Options) -> Result<(), ApiError> {
     let request = v1::CheckVolumeRequest {
         name: name.to_owned(),
         size_bytes: options.size.unwrap_or_default(),

@@ -265,7 +265,11 @@ impl<'a> Layout<'a> {
         if layer.size <= MAX_ARCHIVE_BYTES.saturating_sub(used) as u64 {
             layer.file.read_to_end(&mut archive)?;
         } else if may_be_large {
-            let image = Source::of_layer(&format!("{}-files", self.project.name()), layer);
+            let of_preview = crate::deploy::preview::image_name(self.project, "files");
+            let image = Source::of_layer(
+                &of_preview.unwrap_or_else(|| format!("{}-files", self.project.name())),
+                layer,
+            );
             archive.extend(image.reference.bytes());
             self.outcome.images.insert(secret_name(name), image);
         } else {

@@ -99,7 +99,7 @@ pub(super) fn absolute(directory: &Path, relative: &str) -> PathBuf {
 }
 
 /// `shop_data-5c0ffee5` for `./data`. Volumes are found again by this name, so it must never change.
-pub(super) fn name(stack: &str, relative: &str) -> String {
+pub(in crate::deploy) fn name(stack: &str, relative: &str) -> String {
     // With the digest and ".tar.gz" it fits the 64 characters of a secret's name.
     const MAX_PREFIX: usize = 48;
     let words =

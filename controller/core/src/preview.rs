@@ -1,0 +1,117 @@
+//! The life of a preview.
+//!
+//! ```text
+//! deployed ──► expired, closed or removed by hand ──► its stack is gone ──► every node has cleaned up: forgotten
+//! ```
+
+pub mod data;
+pub mod isolation;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::command::Command;
+use crate::object::preview::Preview;
+use crate::object::{Node, StackRevision, StackState, StackStep, Task};
+use crate::state::State;
+use crate::time::Timestamp;
+use crate::volume::protection;
+
+/// How long after its last deploy a preview expires, unless the deploy says otherwise.
+pub const DEFAULT_TTL: Duration = Duration::from_secs(3 * 24 * 3600);
+/// How many previews a stack may have, unless the deploy says otherwise.
+pub const DEFAULT_MAX: u32 = 5;
+/// How long anybody waits for the nodes that are up to clean up.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Who has removed an expired one.
+const USER: &str = "preview-expiry";
+
+/// How many previews of this stack run.
+#[must_use]
+pub fn count(state: &State, of: &str) -> usize {
+    state.previews().filter(|(_, preview)| preview.of == of && preview.cleanup.is_none()).count()
+}
+
+/// Whether an ordinary stack has this name, or has left data under it. A preview would delete that.
+#[must_use]
+pub fn is_name_taken(state: &State, stack: &str) -> bool {
+    let has_data = || {
+        state.volumes().any(|record| record.stack == stack)
+            || protection::of_stack(state, stack).next().is_some()
+    };
+    !state.is_preview(stack) && state.services_of_stack(stack).next().is_some()
+        || state.preview(stack).is_none()
+            && (state.stack(stack).is_some() || state.follow(stack).is_some() || has_data())
+}
+
+/// When a preview expires. `None` for other stacks, and while its pull request is open.
+#[must_use]
+pub fn expiry(state: &State, stack: &str) -> Option<Timestamp> {
+    let preview = state.preview(stack)?;
+    let mut runs = state.follow(&preview.of).into_iter().flat_map(|follow| &follow.runs);
+    (!runs.any(|run| run.target.stack(&preview.of) == stack)).then_some(preview.expires)
+}
+
+/// The commands that start to remove the previews that have expired.
+pub fn removals(state: &State, now: Timestamp) -> impl Iterator<Item = Command> {
+    let stacks = state.previews().filter_map(|(name, _)| state.stack(name));
+    let expired = stacks.filter(move |stack| {
+        expiry(state, &stack.name).is_some_and(|at| at <= now)
+            && stack.revisions.last().is_none_or(|last| last.state != StackState::Removing)
+    });
+    expired.map(move |stack| {
+        let revision = StackRevision {
+            user: USER.to_owned(),
+            started_at: now,
+            state: StackState::Removing,
+            ..StackRevision::default()
+        };
+        let step =
+            StackStep::Begin { revision: Box::new(revision), before: Arc::default(), pending: [].into() };
+        Command::ChangeStack {
+            name: stack.name.clone(),
+            version: stack.version,
+            step,
+            commands: Vec::new(),
+            at: now,
+        }
+    })
+}
+
+/// Has the preview of a closed pull request expire. If it was never deployed, nodes may still have its checkout and images.
+pub(crate) fn expire(state: &mut State, stack: &str, of: &str, at: Timestamp) {
+    if is_name_taken(state, stack) || state.preview(stack).is_some_and(|known| known.of != of) {
+        return;
+    }
+    let cleanup = state.stack(stack).is_none().then(|| state.nodes().map(|node| node.id).collect());
+    state
+        .previews
+        .insert_mut(stack.to_owned(), Arc::new(Preview { of: of.to_owned(), expires: at, cleanup }));
+}
+
+/// The tasks of a removed preview that may still run.
+pub(crate) fn remaining_tasks<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Arc<Task>> {
+    state
+        .tasks_of_removed_services()
+        .filter(move |task| crate::access::Object::task(state, task).stack == stack)
+}
+
+/// The nodes that can clean up after a removed preview now.
+pub fn nodes_to_clean<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Arc<Node>> {
+    let is_due = !is_name_taken(state, stack) && !protection::is_learning(state);
+    let ids = state
+        .preview(stack)
+        .filter(|_| is_due)
+        .into_iter()
+        .flat_map(|preview| preview.cleanup.iter().flatten());
+    ids.filter_map(|id| state.node(id)).filter(move |node| {
+        node.is_ready() && !remaining_tasks(state, stack).any(|task| task.node == Some(node.id))
+    })
+}
+
+/// Whether a new preview of this name had better wait, because nodes would delete its images.
+#[must_use]
+pub fn is_being_cleaned_up(state: &State, stack: &str, now: Timestamp) -> bool {
+    state.preview(stack).is_some_and(|preview| now.since(preview.expires) < CLEANUP_TIMEOUT)
+        && nodes_to_clean(state, stack).next().is_some()
+}

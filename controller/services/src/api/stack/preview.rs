@@ -1,0 +1,117 @@
+//! The parts of a plan that only a preview has: its expiry, and the clones of its data.
+
+use std::time::Duration;
+
+use container_spec::mount::cluster::Options;
+use controller_api::access::require_rules;
+use controller_api::error::ApiError;
+use controller_core::access::{Action, Kind, Object, may};
+use controller_core::object::preview::Change;
+use controller_core::preview::data::{Cloner, VolumeClone, source_stack};
+use controller_core::preview::{DEFAULT_MAX, DEFAULT_TTL};
+use controller_core::volume::survey::Survey;
+use controller_core::{Command, Refusal, StackContent, State, generation, try_apply};
+use controller_volumes::api::cluster_volume::check;
+use proto::v1;
+
+use super::plan::Trial;
+
+/// It leaves room for the names of services and volumes.
+const MAX_STACK_BYTES: usize = 47;
+const MAX_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Makes the stack a preview, if that is asked for. No stack changes from one kind to the other.
+pub(super) fn mark(trial: &mut Trial<'_>, asked: Option<&v1::PreviewRequest>) -> Result<(), ApiError> {
+    let stack = trial.stack;
+    let Some(asked) = asked else {
+        let why = || {
+            format!(
+                "stack {stack} is a preview, and will be deleted with its data; deploy it with --preview, or remove it first"
+            )
+        };
+        return if trial.state.is_preview(stack) { Err(ApiError::Precondition(why())) } else { Ok(()) };
+    };
+    if !trial.state.is_upgraded_to(generation::GIT) {
+        return Err(ApiError::Precondition(
+            "previews need current agents and controllers; finish the upgrade first".to_owned(),
+        ));
+    }
+    let ttl = if asked.ttl_seconds == 0 { DEFAULT_TTL } else { Duration::from_secs(asked.ttl_seconds) };
+    if ttl > MAX_TTL {
+        return Err(Refusal::Malformed("a preview's --ttl is at most 365d".to_owned()).into());
+    }
+    if !stack.starts_with(&format!("{}-", asked.of)) || stack.len() > MAX_STACK_BYTES {
+        return Err(Refusal::Malformed(format!("a preview is named STACK-LABEL, with at most {MAX_STACK_BYTES} characters; choose a shorter label")).into());
+    }
+    trial.set_up(Command::ChangePreview(Change::Set {
+        stack: stack.to_owned(),
+        of: asked.of.clone(),
+        expires: trial.at.plus(ttl),
+        max_previews: if asked.max_previews == 0 { DEFAULT_MAX } else { asked.max_previews },
+    }))
+}
+
+/// Has the new volumes cloned when the revision begins. `live` gets them too, so that services are placed beside them.
+pub(super) async fn clone_data(
+    trial: &mut Trial<'_>,
+    live: &mut State,
+    asked: &v1::PreviewRequest,
+    wanted: &StackContent,
+) -> Result<(), ApiError> {
+    if asked.data_from.is_empty() {
+        return Ok(());
+    }
+    let from = source_stack(live, &asked.of, &asked.data_from)?;
+    for service in &wanted.services {
+        let (clones, warnings) =
+            Cloner { state: live, stack: trial.stack, from: &from }.plan(&service.spec)?;
+        trial.warnings.extend(warnings);
+        for clone in clones {
+            // A service may mount one volume twice.
+            if live.known_volume(&clone.volume.name).is_some() {
+                continue;
+            }
+            check_clone(trial, live, &clone).await?;
+            for command in clone.commands(trial.at) {
+                try_apply(live, &command)?;
+                trial.set_up(command)?;
+            }
+            let cost = if clone.source.options.size.is_none() {
+                ", whose containers are paused for the last changes"
+            } else {
+                ""
+            };
+            trial.notes.push(format!(
+                "volume {} starts as a full copy of {}{cost}",
+                clone.volume.name, clone.source.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+async fn check_clone(trial: &Trial<'_>, live: &State, clone: &VolumeClone) -> Result<(), ApiError> {
+    let source = Object::named(live, Kind::Volume, &clone.source.name);
+    if let Some(user) = trial.caller.user(live).filter(|user| !may(user, Action::Use, &source)) {
+        return require_rules(user, &Object::stack(trial.stack), [source.rule()]);
+    }
+    let Some(node) = clone.source.holder.and_then(|id| live.node(&id)) else { return Ok(()) };
+    let options = Options { size: clone.source.options.size, ..Options::default() };
+    check::node(&trial.context.volumes, node, &clone.volume.name, &options).await
+}
+
+/// Refuses volumes that nodes had before the preview, since it would delete them. Its other records go with its revision.
+pub(super) fn check_found(trial: &mut Trial<'_>, survey: &mut Survey) -> Result<(), ApiError> {
+    if !trial.state.is_preview(trial.stack) || survey.records.is_empty() {
+        return Ok(());
+    }
+    let mut volumes = survey.records.iter().filter(|record| !record.name.starts_with('/') && !record.is_new);
+    if let Some(found) = volumes.find(|record| trial.state.volume(trial.stack, &record.name).is_none()) {
+        return Err(ApiError::Precondition(format!(
+            "{} exists on {}, and a preview deletes its volumes; remove it, or choose another name for the preview",
+            found.title(),
+            found.place()
+        )));
+    }
+    trial.set_up(Command::LocateVolumes { volumes: std::mem::take(&mut survey.records) })
+}
