@@ -10,6 +10,7 @@ mod deploy;
 mod dev;
 mod endurance;
 mod faults;
+mod git;
 mod local_images;
 mod net;
 mod observe;

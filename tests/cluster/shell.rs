@@ -19,6 +19,10 @@ image() { echo "$1" >version; tar -cf version.tar version; crane append --insecu
 on() { docker -H "unix://$PWD/$1/run/docker.sock" "${@:2}"; }
 # as USER COMMAND...: ctl, with the bundle in the folder USER.
 as() { ROADSTEAD_CONFIG=$HOME/$1/config.json ctl "${@:2}"; }
+# page HOST [PATH]: asks a router.
+page() { curl -fsS -H "Host: $1" "http://$R/$2"; }
+# The test's own functions.
+[ ! -f functions.sh ] || . ./functions.sh
 "#;
 
 /// So many nodes, and a client's host.

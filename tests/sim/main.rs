@@ -17,7 +17,7 @@
 //! `sim SEEDS [FIRST]` runs so many seeds and prints what came of them; a broken rule is told with its story.
 //! `sim story SEED` tells the story of one. `sim first SEEDS` ends with the first broken rule, in one line.
 //! `sim days SEEDS [FIRST]` plays a [`day`] of traffic for each seed, and `sim registry SEEDS [FIRST]` the life of a
-//! [`registry`].
+//! [`registry`]. `sim git SEEDS [FIRST]` plays pushes and pull requests of a stack that follows [`git`].
 
 #![expect(clippy::print_stdout, reason = "what came of the runs is what it is for")]
 
@@ -26,6 +26,7 @@ mod campaign;
 mod day;
 mod disk;
 mod event;
+mod git;
 mod host;
 mod judge;
 mod member;
@@ -52,6 +53,7 @@ fn main() -> ExitCode {
     match words.first().map(String::as_str) {
         Some("story") => tell(number(1).unwrap_or(1)),
         Some("days") => days(number(1).unwrap_or(10), number(2).unwrap_or(1)),
+        Some("git") => pushes(number(1).unwrap_or(100), number(2).unwrap_or(1)),
         Some("recovery") => recoveries(number(1).unwrap_or(200), number(2).unwrap_or(1)),
         Some("registry") => registries(number(1).unwrap_or(100), number(2).unwrap_or(1)),
         Some("first") => {
@@ -86,6 +88,14 @@ fn registries(count: u64, first: u64) -> ExitCode {
         .map(|seed| registry::play(seed).inspect_err(|broken| println!("{seed}\t{broken}")));
     let Ok(replaced) = played.sum::<Result<usize, _>>() else { return ExitCode::FAILURE };
     println!("{count} registries kept their images; {replaced} copies were replaced");
+    ExitCode::SUCCESS
+}
+
+fn pushes(count: u64, first: u64) -> ExitCode {
+    let played =
+        (first..first + count).map(|seed| git::play(seed).inspect_err(|broken| println!("{seed}\t{broken}")));
+    let Ok(runs) = played.sum::<Result<u64, _>>() else { return ExitCode::FAILURE };
+    println!("{count} stacks and their previews ended at their newest commits, after {runs} runs");
     ExitCode::SUCCESS
 }
 

@@ -1,10 +1,11 @@
 """Plans the Compose files below a folder, and counts refusals and warnings by kind: census.py FOLDER REPORT
 
 A file counts if Compose can load it as it is and finds the files of its secrets and configs. Its external objects are created first,
-as Compose needs too. Nothing is built or pulled. Fails if fewer than 99 % are accepted.
+as Compose needs too. Nothing is built or pulled. Fails if fewer than 99 % are accepted. With ROADSTEAD_PREVIEWS=1, each is planned as a preview.
 """
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 STACK = "census"
+PREVIEW: list[str] = ["--preview", "pr-1"] if os.environ.get("ROADSTEAD_PREVIEWS") else []
 MIN_ACCEPTED = 0.99
 # The exit code of `ctl stack diff` for a plan that would change something.
 DIFFERS = 10
@@ -59,7 +61,7 @@ def plan(path: Path, folder: Path) -> Outcome:
     built = [f'"{name}": {{image: built, build: !reset null}}' for name, service in model["services"].items() if "build" in service]
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as override:
         print(f"services: {{{', '.join(built)}}}", file=override, flush=True)
-        planned = run("ctl", "stack", "diff", "--no-resolve-image", "-p", STACK, "-f", path, "-f", override.name)
+        planned = run("ctl", "stack", "diff", "--no-resolve-image", *PREVIEW, "-p", STACK, "-f", path, "-f", override.name)
     outcome.warnings = re.findall(r"^warning: (.*)", planned.stderr + planned.stdout, re.MULTILINE)
     if planned.returncode not in (0, DIFFERS):
         outcome.refusal = " ".join(planned.stderr.rpartition("error: ")[2].split()) or f"exit code {planned.returncode}"

@@ -6,10 +6,14 @@ use super::steps::STEPS;
 
 /// The last words of commands that change nothing.
 const READ_ONLY_VERBS: &str = "can completion dashboard df diff docker-env du events explain export history images info inspect logs ls plan port ps \
-                     requests revisions routes save services show snapshots stats status support tags top trash version wait";
+                     requests revisions routes runs save services show snapshots stats status support tags top trash version wait";
 
 /// A reason, and the commands that it holds for.
-const LEFT_OUT: [(&str, &str); 10] = [
+const LEFT_OUT: [(&str, &str); 11] = [
+    (
+        "they have a node run `deploy`, which the drill gives itself",
+        "stack follow, stack sync, stack unfollow",
+    ),
     ("they only read", "cluster root, image verify, import swarm, stack config"),
     (
         "they change only the client's own files",

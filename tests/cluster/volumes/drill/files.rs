@@ -89,6 +89,24 @@ impl Drill<'_, '_> {
         }
     }
 
+    /// A preview of a stack's very file wipes its clone, and is removed or left to expire during later steps.
+    pub(super) fn deploy_preview(&mut self) {
+        let stack = self.any_stack();
+        let label = format!("pr-{}", self.rng.index(1000));
+        if self
+            .ctl(&format!(
+                "deploy --yes -p {stack} -f {stack}.yaml --preview {label} --data-from {stack} --ttl 40s"
+            ))
+            .is_some()
+        {
+            self.ctl(&format!("exec {stack}-{label}_db.1 rm /data/rows"));
+        }
+        if self.rng.percent(50) {
+            self.ctl(&format!("stack rm {stack}-{label}"));
+        }
+        self.is_settled = false;
+    }
+
     /// A second stack names a volume of the first: with the same server, or to read it.
     pub(super) fn deploy_second_stack(&mut self) {
         let volume = self.any_volume();

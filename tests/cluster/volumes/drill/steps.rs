@@ -104,6 +104,7 @@ pub(super) const STEPS: &[Step] = &[
     keeps("fault", 7, &["container kill"], |drill| drill.strike()),
     keeps("network", 4, &[], |drill| drill.disturb_network()),
     risks("second-stack", 3, &[], |drill| drill.deploy_second_stack()),
+    risks("preview", 3, &[], |drill| drill.deploy_preview()),
     risks("other-volume", 3, &[], |drill| drill.change_volume()),
     risks("adopt", 1, &["volume create", "volume adopt"], |drill| {
         drill.give(&["volume create --node NODE VOLUME", "volume adopt --node NODE VOLUME"]);
