@@ -84,12 +84,6 @@ fn data_survives_restores_removals_and_lost_disks() {
 
 /// In these runs hosts join again during a move or a restore, and controllers are restored several times.
 #[test]
-fn followed_stacks_end_at_their_newest_commits_and_previews_leave_nothing() {
-    let output = sim(&["git", suite::sized("5", "100"), &suite::seed().to_string()]);
-    assert!(output.status.success(), "{}", text(&output));
-}
-
-#[test]
 fn data_survives_rare_orders_of_events() {
     for seed in ["60", "83", "257", "591", "949", "1524", "1700", "3694", "3776"] {
         let output = sim(&["recovery", "1", seed]);

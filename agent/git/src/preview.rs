@@ -3,8 +3,8 @@
 use agent_engine::Engine;
 use agent_engine::image::ImageFilter;
 use agent_engine::volume::{Removal, Volume};
-use container_spec::preview::{VOLUME_LABEL, image_prefix, is_own_name};
-use container_spec::task::{SLOT_LABEL, STACK_LABEL};
+use container_spec::preview::{PREVIEW_LABEL, image_prefix, is_own_name};
+use container_spec::task::STACK_LABEL;
 use tonic::Status;
 
 /// Fails while its containers are still here. What other containers use stays.
@@ -19,7 +19,7 @@ pub(crate) async fn clean_up(engine: &Engine, stack: &str) -> Result<(), Status>
     let is_own = |volume: &Volume| {
         is_own_name(stack, &volume.name)
             && is_stack(volume.labels.get(STACK_LABEL))
-            && [VOLUME_LABEL, SLOT_LABEL].iter().any(|key| volume.labels.contains_key(*key))
+            && volume.labels.contains_key(PREVIEW_LABEL)
     };
     for found in engine.volumes() {
         if found.volume.id == 0

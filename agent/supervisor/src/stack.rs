@@ -7,6 +7,7 @@ use agent_engine::volume::Slot;
 use agent_engine::{Container, ContainerConfig};
 use agent_task::overlap::stack_name;
 use container_spec::isolation::{IpcMode, NetworkMode};
+use container_spec::preview::PREVIEW_LABEL;
 use container_spec::task::STACK_LABEL;
 use proto::v1::TaskAssignment;
 
@@ -65,7 +66,10 @@ pub(crate) fn waits_for_health(task: &TaskAssignment, slot_volumes: &[String]) -
 /// The slot of a stack's task.
 pub(crate) fn slot(task: &TaskAssignment) -> Slot {
     let label = stack_name(task).map(|stack| (STACK_LABEL.to_owned(), stack.to_owned()));
-    Slot { name: format!("{}.{}", task.service_name, task.slot), labels: label.into_iter().collect() }
+    let is_of_preview = task.container.iter().any(|container| container.labels.contains_key(PREVIEW_LABEL));
+    let labels =
+        label.into_iter().chain(is_of_preview.then(|| (PREVIEW_LABEL.to_owned(), "true".to_owned())));
+    Slot { name: format!("{}.{}", task.service_name, task.slot), labels: labels.collect() }
 }
 
 /// The container that has the slot's newest data: the one that runs, or else the one that was started last.

@@ -96,16 +96,21 @@ pub(crate) fn remaining_tasks<'a>(state: &'a State, stack: &'a str) -> impl Iter
         .filter(move |task| crate::access::Object::task(state, task).stack == stack)
 }
 
-/// The nodes that can clean up after a removed preview now.
+/// The nodes that are up, and have yet to clean up after a removed preview.
+fn pending_nodes<'a>(state: &'a State, stack: &str) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
+    let pending = state.preview(stack).and_then(|preview| preview.cleanup.as_ref());
+    let ids = pending.filter(|_| !is_name_taken(state, stack) && !protection::is_learning(state));
+    ids.into_iter().flatten().filter_map(|id| state.node(id)).filter(|node| node.is_ready())
+}
+
+/// The nodes that can clean up after a removed preview now: their tasks and their volumes with an ID are gone. What they
+/// have set aside meanwhile, such as the data of an earlier preview of this name, goes too.
 pub fn nodes_to_clean<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Arc<Node>> {
-    let is_due = !is_name_taken(state, stack) && !protection::is_learning(state);
-    let ids = state
-        .preview(stack)
-        .filter(|_| is_due)
-        .into_iter()
-        .flat_map(|preview| preview.cleanup.iter().flatten());
-    ids.filter_map(|id| state.node(id)).filter(move |node| {
-        node.is_ready() && !remaining_tasks(state, stack).any(|task| task.node == Some(node.id))
+    pending_nodes(state, stack).filter(move |node| {
+        let volumes = protection::of_stack(state, stack).chain(state.removed_cluster_volumes());
+        let mut own = volumes.filter(|volume| container_spec::preview::is_own_name(stack, &volume.name));
+        !own.any(|volume| volume.holder == Some(node.id) || volume.copies.contains_key(&node.id))
+            && !remaining_tasks(state, stack).any(|task| task.node == Some(node.id))
     })
 }
 
@@ -113,5 +118,5 @@ pub fn nodes_to_clean<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Ite
 #[must_use]
 pub fn is_being_cleaned_up(state: &State, stack: &str, now: Timestamp) -> bool {
     state.preview(stack).is_some_and(|preview| now.since(preview.expires) < CLEANUP_TIMEOUT)
-        && nodes_to_clean(state, stack).next().is_some()
+        && pending_nodes(state, stack).next().is_some()
 }

@@ -22,10 +22,10 @@ pub(crate) fn secret(context: &Context, id: Option<FileId>) -> Option<Vec<u8>> {
     file_value::open(&context.ca, file, file.newest())
 }
 
-/// The same as text, without what editors and shells add around it.
+/// The same as text, without what editors and shells add to it. Tokens and keys are ASCII, so that also reads PowerShell's UTF-16.
 pub(crate) fn secret_text(context: &Context, id: Option<FileId>) -> String {
     let value = secret(context, id).unwrap_or_default();
-    String::from_utf8_lossy(&value).trim_start_matches('\u{feff}').trim().replace('\r', "")
+    String::from_utf8_lossy(&value).replace(['\u{feff}', '\u{fffd}', '\0', '\r'], "").trim().to_owned()
 }
 
 /// A source's repository with its credentials.

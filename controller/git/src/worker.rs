@@ -10,7 +10,7 @@ use controller_core::NodeId;
 use controller_core::git::{self, Next};
 use controller_core::object::git::{Commit, Follow, RunState, Source, Step, Target};
 use proto::v1::CleanUpStackRequest;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
@@ -46,6 +46,7 @@ pub(crate) async fn supervise(context: &Context) {
             cleanup::on_nodes(context, nodes, &CleanUpStackRequest { stack, is_removed_preview: false })
                 .await;
         }
+        let state = context.store.state();
         context.signals.retain(|stack| state.follow(stack).is_some());
         for (stack, follow) in state.follows() {
             workers.entry((stack.clone(), follow.webhook.id.clone())).or_insert_with(|| {
@@ -94,10 +95,16 @@ impl Worker {
     async fn work(self) {
         let mut wake_ups = self.context.signals.wake_ups(&self.stack);
         let mut retry_delay = RETRY_DELAY;
-        while let Some(follow) = self.follow() {
-            wake_ups.mark_unchanged();
+        loop {
+            // A webhook does not queue behind the polls of forges that hang.
+            let turn = tokio::select! {
+                biased;
+                _ = wake_ups.changed() => None,
+                turn = self.polls.acquire() => turn.ok(),
+            };
+            let Some(follow) = self.follow() else { return };
             let mut pause = follow.source.interval;
-            let round = Box::pin(self.round(&follow)).await;
+            let round = Box::pin(self.round(&follow, turn)).await;
             if let Err(status) = &round {
                 self.set_problem(self.topic, Some(status.message().to_owned()));
                 pause = pause.min(retry_delay);
@@ -107,7 +114,7 @@ impl Worker {
             sleep(MIN_POLL_INTERVAL).await;
             tokio::select! {
                 _ = timeout(pause, self.until_due(round.unwrap_or_default())) => {}
-                _ = wake_ups.changed() => {}
+                _ = wake_ups.changed() => wake_ups.mark_changed(),
             }
         }
     }
@@ -123,24 +130,23 @@ impl Worker {
     }
 
     /// Polls, and carries out the run that has waited longest. Returns the newest commits.
-    async fn round(&self, follow: &Follow) -> Result<Heads, Status> {
+    async fn round(&self, follow: &Follow, turn: Option<SemaphorePermit<'_>>) -> Result<Heads, Status> {
         for (target, step) in Vec::from_iter(git::interrupt(follow)) {
             if self.is_for(target) {
                 self.context.record(&self.stack, step).await?;
             }
         }
         let source = &follow.source;
-        let polling = self.polls.acquire().await;
         if self.topic == Topic::Branch {
             let (commit, node) = remote::resolve(&self.context, source, &source.branch).await?;
-            drop(polling);
+            drop(turn);
             self.set_problem(self.topic, None);
             let head = (Target::Branch, commit);
             self.run_if_due(source, &head, node).await?;
             return Ok(vec![head]);
         }
         let mut heads = self.poll_pull_requests(follow).await?;
-        drop(polling);
+        drop(turn);
         heads.sort_by_key(|(target, _)| follow.last_run(*target).map(|run| run.number));
         let waiting = heads.iter().filter(|head| self.next(head) == Next::OverLimit).count();
         let problem =

@@ -220,6 +220,9 @@ async fn build_and_plan(
     let images =
         images::prepare(client, project, &mut translated, &deployed, &hosts, !options.no_build).await?;
     let mut spec = translated.spec;
+    if request.is_some() {
+        preview::label(&mut spec);
+    }
     skip_lookups(&mut spec, &deployed, options.resolve_image);
     if options.with_registry_auth {
         for service in &mut spec.services {

@@ -1,7 +1,7 @@
 //! The names of a preview's objects, on which `ctl`, controllers and agents agree.
 
-/// Marks the named volumes of a preview, with the value `true`.
-pub const VOLUME_LABEL: &str = "roadstead.preview";
+/// Marks the containers and volumes of a preview, with the value `true`.
+pub const PREVIEW_LABEL: &str = "roadstead.preview";
 /// Instead of the external secret `NAME`, a preview gets `NAME.preview`.
 pub const SECRET_SUFFIX: &str = ".preview";
 

@@ -147,7 +147,7 @@ fn idle_stacks_write_nothing_to_raft() {
                     polls() + count
                 ),
                 "polled",
-            )
+            );
         };
         let index = "curl -sS http://$R:9100/metrics | grep ^roadstead_raft_applied_index";
         poll_all();
@@ -160,7 +160,6 @@ fn idle_stacks_write_nothing_to_raft() {
 
 /// Run it alone, with `--no-capture`, for the figures of the guide.
 #[test]
-#[expect(clippy::print_stdout, reason = "times are measured, not asserted")]
 fn a_webhook_is_timed_beside_a_deploy_by_hand() {
     with_cluster(3, |shell, cluster| {
         serve_webhooks(shell, cluster, 0);

@@ -52,7 +52,7 @@ fn a_preview_starts_on_a_clone_sleeps_and_expires_also_on_a_node_that_was_away()
 
     let addresses = shell.run(r"ctl exec shop_web.1 busybox ip -4 -o address | grep -oP 'inet \K10[.0-9]+'");
     for address in addresses.lines().chain(["shop_web"]) {
-        shell.fails(&format!("ctl exec shop-pr-12_db.1 nc -w 1 {address} 80 -e true"), "nc: ");
+        shell.fails(&format!("ctl exec shop-pr-12_db.1 busybox nc -w 1 {address} 80 -e true"), "nc: ");
     }
     for change in [
         "--publish-add 81:80",

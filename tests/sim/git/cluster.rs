@@ -182,11 +182,11 @@ impl Cluster {
                     epoch: assigned.epoch,
                     news,
                     error: String::new(),
-                })
+                });
             };
             match rules::step(host.volumes.get(name).copied().unwrap_or(OnDisk::Nothing), &assigned) {
                 Step::Done if assigned.role() == Role::Holder => {
-                    report(VolumeNews::Held { revision: assigned.revision })
+                    report(VolumeNews::Held { revision: assigned.revision });
                 }
                 Step::Done => report(VolumeNews::Cleaned),
                 Step::Missing => report(VolumeNews::Missing),

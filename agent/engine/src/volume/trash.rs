@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use agent_base::now_ms;
 use container_spec::mount::backup::GRACE_PERIOD;
+use container_spec::preview::PREVIEW_LABEL;
+use container_spec::task::SLOT_LABEL;
 use disk::Room;
 use serde::{Deserialize, Serialize};
 
@@ -115,8 +117,11 @@ impl Volumes {
         let mut names = (mark.epoch..u64::MAX)
             .map(|epoch| format!("{name:.MAX_STEM$}{SET_ASIDE}{}-{epoch}", mark.id / 1000));
         let kept = names.find(|kept| self.entry(kept).is_err()).unwrap_or_default();
-        // Without its labels: removing its stack must not take it along.
-        self.rename(name, &kept, None, Some([].into())).await.map(|()| kept)
+        // Without its labels: removing its stack must not take it along, unless that is a preview.
+        let labels = self.stored(name).map(|stored| stored.config.labels);
+        let mut labels = labels.filter(|labels| labels.contains_key(PREVIEW_LABEL)).unwrap_or_default();
+        labels.remove(SLOT_LABEL);
+        self.rename(name, &kept, None, Some(labels)).await.map(|()| kept)
     }
 
     /// Creates an empty entry for data that is to be the volume `name`. It counts after [`Volumes::finish_staging`].

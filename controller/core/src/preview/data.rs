@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use container_spec::mount::cluster::Options;
 use container_spec::mount::{Kind, Storage};
+use container_spec::preview::PREVIEW_LABEL;
 use container_spec::task::{SLOT_LABEL, STACK_LABEL};
 
 use crate::command::{Command, VolumeChange};
@@ -141,6 +142,7 @@ impl Cloner<'_> {
                 ..source.placement(self.stack)
             },
             labels: [
+                (PREVIEW_LABEL.to_owned(), "true".to_owned()),
                 (STACK_LABEL.to_owned(), self.stack.to_owned()),
                 (SLOT_LABEL.to_owned(), format!("{}.1:{target}", spec.name)),
             ]

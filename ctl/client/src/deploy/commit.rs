@@ -12,6 +12,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// `None` outside of a repository, and without git.
 pub(super) async fn of(directory: &Path) -> Option<GitCommit> {
     directory.ancestors().find(|folder| folder.join(".git").exists())?;
+    // It may only lie below a repository, such as that of a home directory.
+    git(directory, &["ls-tree", "HEAD"]).await.filter(|tracked| !tracked.is_empty())?;
     let (head, status) = tokio::join!(
         git(directory, &["log", "-1", "--no-show-signature", "--format=%H %s"]),
         git(

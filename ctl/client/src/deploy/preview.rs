@@ -12,9 +12,9 @@ use std::time::Duration;
 use compose::{Preview, STACK_LABEL, Translated};
 use container_spec::autoscale::Autoscale;
 use container_spec::mount::{self, Storage, looks_like_file};
-use container_spec::preview::{VOLUME_LABEL, image_prefix, stack_name};
+use container_spec::preview::{PREVIEW_LABEL, image_prefix, stack_name};
 use proto::v1::service_spec::Mode;
-use proto::v1::{Mount, MountKind, PreviewRequest, ServiceSpec};
+use proto::v1::{Mount, MountKind, PreviewRequest, ServiceSpec, StackSpec};
 
 pub(super) use self::hosts::Hosts;
 use super::project_files::place;
@@ -69,6 +69,17 @@ pub(super) fn rewrite(stack: &mut Translated, preview: &Preview, options: &Previ
     Rewritten { request: Some(request), hosts, notes }
 }
 
+/// Marks its containers and volumes, so that nodes know what to delete. Comes after the project's folders have become volumes.
+pub(super) fn label(stack: &mut StackSpec) {
+    for spec in stack.services.iter_mut().flat_map(|service| &mut service.spec) {
+        spec.container.get_or_insert_default().labels.insert(PREVIEW_LABEL.to_owned(), "true".to_owned());
+        let mounts = spec.options.iter_mut().flat_map(|options| &mut options.mounts);
+        for mount in mounts.filter(|mount| mount.kind() == MountKind::Volume) {
+            mount.labels.insert(PREVIEW_LABEL.to_owned(), "true".to_owned());
+        }
+    }
+}
+
 /// One replica, which sleeps if requests can wake it.
 fn shrink(spec: &mut ServiceSpec) {
     let policy = spec.autoscale.take().and_then(|text| text.parse::<Autoscale>().ok());
@@ -110,11 +121,7 @@ fn replace_paths(stack: &mut Translated, name: &str) -> BTreeSet<String> {
                 source: place::name(name, &bind.source),
                 target: bind.target.clone(),
                 read_only: bind.read_only,
-                labels: [
-                    (STACK_LABEL.to_owned(), name.to_owned()),
-                    (VOLUME_LABEL.to_owned(), "true".to_owned()),
-                ]
-                .into(),
+                labels: [(STACK_LABEL.to_owned(), name.to_owned())].into(),
                 ..Mount::default()
             };
         } else if !bind.read_only {

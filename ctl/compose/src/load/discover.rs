@@ -51,7 +51,13 @@ pub(super) fn find(options: &Options, session: &Session) -> Result<Found, Error>
             set(&variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(if cfg!(windows) { ";" } else { ":" });
         files = match set(&variables, "COMPOSE_FILE") {
             Some(list) => list.split(separator).map(|path| absolute(path.as_ref())).collect(),
-            None => search(&first)?,
+            None => {
+                NAMES
+                    .iter()
+                    .chain(&OVERRIDES)
+                    .try_for_each(|name| session.check_inside(&first.join(name), None))?;
+                search(&first)?
+            }
         };
     }
     let directory = directory_of(&files);

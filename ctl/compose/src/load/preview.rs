@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use container_spec::preview::{SECRET_SUFFIX, VOLUME_LABEL};
+use container_spec::preview::SECRET_SUFFIX;
 use container_spec::route::{Route, Tls};
 
 use super::complete;
@@ -138,6 +138,5 @@ fn own_volume(volume: &mut Node) -> Vec<String> {
         removed.extend((!keys.is_empty()).then(|| format!("driver_opts {}", keys.join(", "))));
         options.retain(|key, _| is_kept(key));
     }
-    volume.insert_below("labels", VOLUME_LABEL, volume.with("true"));
     removed
 }

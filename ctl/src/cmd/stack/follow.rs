@@ -106,7 +106,9 @@ pub struct UnfollowArgs {
 fn request(args: Args) -> Result<FollowBranchRequest, CommandError> {
     let read = |path: Option<PathBuf>| {
         path.map_or(Ok(String::new()), |path| {
-            input::read_text(&path).map_err(|error| CommandError::file(&path, &error))
+            input::read(&path, input::MAX_BYTES)
+                .and_then(|bytes| compose::decode(&bytes))
+                .map_err(|error| CommandError::file(&path, &error))
         })
     };
     Ok(FollowBranchRequest {

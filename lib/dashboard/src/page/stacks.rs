@@ -112,8 +112,8 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
             }
         },
         ui::panel("Services", list::filter(&view.url), Ok(services)),
-        runs::panel(view, &stack).await,
         graphs,
+        runs::panel(view, &stack).await,
         html! { .columns { (ui::panel("Deploys", "", Ok(deploys(view, &stack)))) (events) } },
     ];
     Ok(Page::new(name, controls, parts).with_state(state(view, &stack)))
@@ -137,8 +137,9 @@ fn deploys(view: &View, stack: &Stack) -> Markup {
                     summary {
                         strong { "Revision " (revision.number) } (outcome(revision))
                         span.muted { (ui::ago(revision.started_at_ms)) " by " (revision.user) }
-                        (runs::commit(revision.commit.as_ref()))
+                        @if let Some(commit) = &revision.commit { span.mono { (format!("{:.7}", commit.id)) } }
                     }
+                    (runs::commit(revision.commit.as_ref()))
                     @if !revision.message.is_empty() { p.notice.warn { (revision.message) } }
                     (differences(&revision.differences))
                 }

@@ -217,6 +217,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn previews_leave_a_reserve_of_the_weekly_certificates() {
+        let settings = RouteSettings { acme_rate_limits: Some(true), ..RouteSettings::default() };
+        let charge = |id: u32| Charge {
+            limit: Limit::DomainCertificates,
+            name: "example.com".into(),
+            id: id.to_string(),
+            until: Timestamp(9),
+        };
+        let directory = Directory { charges: (0..30).map(charge).collect(), ..Directory::default() };
+        let ledger = Ledger {
+            routing: &Routing::default(),
+            settings: &settings,
+            directory: Some(&directory),
+            now: Timestamp(0),
+        };
+        assert!(ledger.before_attempt("pr-1.example.com", Urgency::Preview).is_some());
+        assert_eq!(ledger.before_attempt("shop.example.com", Urgency::Needed), None);
+    }
+
+    #[test]
     fn certificates_count_for_the_domain_below_the_public_suffix() {
         let hosts = ["a.b.example.com", "*.example.com", "www.shop.co.uk", "me.duckdns.org", "localhost"];
         assert_eq!(

@@ -61,7 +61,14 @@ pub(super) async fn clone_data(
     if asked.data_from.is_empty() {
         return Ok(());
     }
-    let from = source_stack(live, &asked.of, &asked.data_from)?;
+    let from = match source_stack(live, &asked.of, &asked.data_from) {
+        // It has its clones, and outlives their source.
+        Err(missing) if live.is_preview(trial.stack) => {
+            trial.warnings.push(format!("new volumes start empty: {missing}"));
+            return Ok(());
+        }
+        found => found?,
+    };
     for service in &wanted.services {
         let (clones, warnings) =
             Cloner { state: live, stack: trial.stack, from: &from }.plan(&service.spec)?;
