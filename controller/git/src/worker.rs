@@ -64,7 +64,12 @@ pub(crate) async fn supervise(context: &Context) {
     }
 }
 
-type Heads = Vec<(Target, Commit)>;
+/// The newest commit of a branch or pull request.
+#[derive(Clone)]
+struct Head {
+    target: Target,
+    commit: Commit,
+}
 
 struct Worker {
     context: Context,
@@ -84,8 +89,8 @@ impl Worker {
         (target == Target::Branch) == (self.topic == Topic::Branch)
     }
 
-    fn next(&self, (target, head): &(Target, Commit)) -> Next {
-        git::next(&self.context.store.state(), &self.stack, *target, &head.id, clock())
+    fn next(&self, head: &Head) -> Next {
+        git::next(&self.context.store.state(), &self.stack, head.target, &head.commit.id, clock())
     }
 
     fn set_problem(&self, topic: Topic, problem: Option<String>) {
@@ -119,7 +124,7 @@ impl Worker {
         }
     }
 
-    async fn until_due(&self, mut heads: Heads) {
+    async fn until_due(&self, mut heads: Vec<Head>) {
         heads.retain(|head| self.next(head) != Next::Done);
         if heads.is_empty() {
             return std::future::pending().await;
@@ -130,7 +135,7 @@ impl Worker {
     }
 
     /// Polls, and carries out the run that has waited longest. Returns the newest commits.
-    async fn round(&self, follow: &Follow, turn: Option<SemaphorePermit<'_>>) -> Result<Heads, Status> {
+    async fn round(&self, follow: &Follow, turn: Option<SemaphorePermit<'_>>) -> Result<Vec<Head>, Status> {
         for (target, step) in Vec::from_iter(git::interrupt(follow)) {
             if self.is_for(target) {
                 self.context.record(&self.stack, step).await?;
@@ -141,21 +146,21 @@ impl Worker {
             let (commit, node) = remote::resolve(&self.context, source, &source.branch).await?;
             drop(turn);
             self.set_problem(self.topic, None);
-            let head = (Target::Branch, commit);
+            let head = Head { target: Target::Branch, commit };
             self.run_if_due(source, &head, node).await?;
             return Ok(vec![head]);
         }
         let mut heads = self.poll_pull_requests(follow).await?;
         drop(turn);
-        heads.sort_by_key(|(target, _)| follow.last_run(*target).map(|run| run.number));
+        heads.sort_by_key(|head| follow.last_run(head.target).map(|run| run.number));
         let waiting = heads.iter().filter(|head| self.next(head) == Next::OverLimit).count();
         let problem =
             format!("pull requests without a preview: {waiting}; close another one, or raise --max-previews");
         self.set_problem(self.topic, (waiting > 0).then_some(problem));
         while let Some(index) = heads.iter().position(|head| self.next(head) == Next::Run) {
             // Only a branch of the repository itself is deployed, whatever the forge's API says.
-            match remote::resolve(&self.context, source, &heads[index].1.branch).await {
-                Ok((commit, node)) if commit.id == heads[index].1.id => {
+            match remote::resolve(&self.context, source, &heads[index].commit.branch).await {
+                Ok((commit, node)) if commit.id == heads[index].commit.id => {
                     self.run_if_due(source, &heads[index], node).await?;
                     break;
                 }
@@ -172,7 +177,7 @@ impl Worker {
     }
 
     /// Also has the previews of closed ones removed.
-    async fn poll_pull_requests(&self, follow: &Follow) -> Result<Heads, Status> {
+    async fn poll_pull_requests(&self, follow: &Follow) -> Result<Vec<Head>, Status> {
         let failed = |error: ForgeError| Status::unavailable(format!("cannot list pull requests: {error}"));
         let forge =
             if follow.source.previews.is_some() { self.forge(&follow.source).map_err(failed)? } else { None };
@@ -187,11 +192,14 @@ impl Worker {
                 _ => self.context.record(&self.stack, Step::Close { pull_request }).await?,
             }
         }
-        Ok(open.into_iter().map(|(number, commit)| (Target::PullRequest(number), commit)).collect())
+        Ok(open
+            .into_iter()
+            .map(|(number, commit)| Head { target: Target::PullRequest(number), commit })
+            .collect())
     }
 
     /// `source` is the one that was polled.
-    async fn run_if_due(&self, source: &Source, head: &(Target, Commit), node: NodeId) -> Result<(), Status> {
+    async fn run_if_due(&self, source: &Source, head: &Head, node: NodeId) -> Result<(), Status> {
         if self.next(head) != Next::Run {
             return Ok(());
         }
@@ -199,7 +207,7 @@ impl Worker {
         if self.next(head) != Next::Run || self.follow().is_none_or(|now| now.source != *source) {
             return Ok(());
         }
-        let (target, commit) = head.clone();
+        let Head { target, commit } = head.clone();
         self.context
             .record(
                 &self.stack,

@@ -28,7 +28,8 @@ use crate::shell::with_cluster;
 const SILENCE: Duration = Duration::from_secs(2);
 
 /// The calls that get no verdict here, and why none is needed.
-const WITHOUT_OWNER: [(&str, &str); 5] = [
+const WITHOUT_OWNER: [(&str, &str); 6] = [
+    ("it needs a forge; `git/bad_input.rs` asks for another team's run", "GetRunOutput"),
     ("they are about the caller's own logins", "RenewUser LogOut CreateLoginLink"),
     (
         "they answer that another's object does not exist",
