@@ -164,8 +164,9 @@ fn every_example_has_a_test_a_readme_and_a_line_in_the_index() {
     for folder in entries.map(|entry| entry.path()).filter(|path| path.is_dir()) {
         let name = folder.file_name().unwrap_or_default().to_string_lossy();
         let test = format!("{}: test", name.replace('-', "_"));
-        // The shop needs three hosts, and is in `tests/cluster/deploy`.
-        assert!(name == "shop" || tests.lines().any(|line| line == test), "examples/{name} has no test");
+        // These need several hosts, and are in `tests/cluster/deploy` and `tests/cluster/git`.
+        let is_elsewhere = matches!(&*name, "shop" | "ci");
+        assert!(is_elsewhere || tests.lines().any(|line| line == test), "examples/{name} has no test");
         assert!(folder.join("README.md").is_file(), "examples/{name} has no README.md");
         assert!(index.contains(&format!("]({name})")), "examples/README.md does not list {name}");
     }

@@ -54,6 +54,9 @@ fn a_finding_names_the_cause_and_the_stack_stays() {
             shell.fails(&format!("as blog stack {command}"), "user blog may not");
         }
         assert_eq!(shell.run("as blog stack runs -o json"), "[]");
+        shell.run("ctl user create vera --role viewer --stack shop --out vera");
+        shell.says("as vera stack runs shop 1", "COPY page");
+        shell.fails("as vera stack sync --force shop", "viewer");
         shell.says("send_webhook wrong", "401");
         shell.fails("ctl status", "wrong signature");
         assert_eq!(shell.run("ctl stack revisions shop -o json"), before);

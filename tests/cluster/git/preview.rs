@@ -114,3 +114,54 @@ fn a_preview_takes_over_nothing_and_its_limit_stops_only_new_ones() {
         shell.fails("ctl stack rm shop-staging; ctl deploy -y --preview staging", "has left volumes");
     });
 }
+
+#[test]
+fn a_preview_keeps_its_data_through_a_prune_and_ends_whatever_the_controllers_are_restored_to() {
+    with_cluster(1, |shell, cluster| {
+        write_shop(
+            shell,
+            "services:
+  web: {build: ., init: true, command: httpd -f -h /www, volumes: ['data:/www'], x-route: 'shop.test=80,tls=off'}
+volumes: {data: {}}",
+        );
+        shell.write(
+            "shop/compose.preview.yaml",
+            "services: {web: {x-autoscale: 'min=0,scale-down-delay=5s'}}",
+        );
+        let home = shell.run("echo $HOME");
+        let mut restore = |file: &str| {
+            cluster.controllers.restore(&[
+                &format!("{home}/{file}"),
+                "--passphrase-file",
+                &format!("{home}/keys"),
+            ]);
+            shell.until("ctl exec shop_web.1 cat /www/index.html", "first");
+        };
+        let deploy = "cd shop; ctl deploy -y --preview pr-1 --data-from shop";
+        shell.run("(cd shop; ctl deploy -y); echo open-sesame >keys; ctl cluster backup without --passphrase-file keys");
+        shell.run(deploy);
+        shell.run("ctl service run shop-pr-1_web sh -c 'echo own >/www/index.html'");
+        shell.until("ctl service ls | grep pr-1_web", "0/0");
+        shell.run(
+            "ctl system prune --all --volumes --force --node n0; ctl volume prune --all --force --node n0",
+        );
+        assert_eq!(shell.run("page pr-1.shop.test"), "own");
+
+        // The controllers remember a preview whose data is gone.
+        shell.run(&format!("({deploy} --ttl 20s); ctl cluster backup with --passphrase-file keys"));
+        leaves_nothing(shell, "pr-1");
+        restore("with");
+        leaves_nothing(shell, "pr-1");
+
+        // The node has a preview that the controllers never knew.
+        shell.run(deploy);
+        restore("without");
+        shell.until("ctl volume ls", "shop-pr-1_data");
+        shell.until("ctl stack rm --volumes --now --force shop-pr-1 && echo done", "done");
+        shell.run(deploy);
+        assert_eq!(shell.run("page pr-1.shop.test"), "first");
+        shell.run("ctl stack rm shop-pr-1");
+        leaves_nothing(shell, "pr-1");
+        assert_eq!(shell.run("page shop.test"), "first");
+    });
+}
