@@ -3,7 +3,7 @@
 use itest::cluster::Cluster;
 use itest::host::Lan;
 
-use super::{leaves_nothing, write_shop};
+use super::{WEB, leaves_nothing, write_shop};
 use crate::shell::{Shell, hosts, with_cluster};
 
 const PRODUCTION: &str = "services:
@@ -163,5 +163,16 @@ volumes: {data: {}}",
         shell.run("ctl stack rm shop-pr-1");
         leaves_nothing(shell, "pr-1");
         assert_eq!(shell.run("page shop.test"), "first");
+    });
+}
+
+#[test]
+fn the_build_of_a_preview_leaves_nothing_in_the_cache_mounts_of_its_stack() {
+    with_cluster(1, |shell, _| {
+        write_shop(shell, WEB);
+        shell.run("echo 'RUN --mount=type=cache,target=/cache cat /www/index.html >>/cache/pages; cp /cache/pages /www/index.html' >>shop/Dockerfile");
+        shell.run("cd shop; for page in rejected merged; do echo $page >page; ctl deploy -y --preview pr-1; done; ctl deploy -y");
+        shell.until("page pr-1.shop.test", "rejected\nmerged");
+        assert_eq!(shell.run("page shop.test"), "merged");
     });
 }

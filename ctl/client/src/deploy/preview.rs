@@ -142,6 +142,7 @@ pub(super) fn restrict_build(request: &mut Request, hosts: &Hosts) {
     request.tags.clear();
     request.cache_to.clear();
     request.build_args.values_mut().for_each(|value| hosts.replace(value));
+    request.build_args.insert("BUILDKIT_CACHE_MOUNT_NS".to_owned(), "previews".to_owned());
 }
 
 /// What the cluster calls an image that is made for a preview, so that nodes can delete it afterwards.
