@@ -378,6 +378,17 @@ mod tests {
         assert!(error.to_string().contains("no-such-program") && error.to_string().contains("its-package"));
     }
 
+    /// Each child inherits, until it executes its program, the files that other threads are writing for their sandboxes.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+    async fn confined_programs_start_at_the_same_time() {
+        let run = async || {
+            let sandbox = SH.confined(&[]).unwrap().file("/data", 0o600, vec![0; 1 << 20]);
+            sandbox.args(["-c", "wc -c </data"]).output().await.unwrap()
+        };
+        let runs: tokio::task::JoinSet<_> = (0..100).map(|_| run()).collect();
+        assert_eq!(runs.join_all().await, ["1048576\n"; 100]);
+    }
+
     #[tokio::test]
     async fn a_confined_program_reaches_only_what_it_was_given() {
         let dir = tempfile::tempdir().unwrap();

@@ -18,7 +18,8 @@ use std::process::Command;
 
 use rustix::fs::FileType;
 use rustix::mount::{
-    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_change, mount_remount, unmount,
+    MountFlags, MountPropagationFlags, UnmountFlags, mount, mount_bind_recursive, mount_change,
+    mount_remount, unmount,
 };
 use rustix::process::{Signal, chdir, pivot_root, set_parent_process_death_signal, setsid};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space, set_no_new_privs};
@@ -157,6 +158,10 @@ impl Confinement {
         for (target, tree) in trees {
             attach(&tree, target.strip_prefix("/").unwrap_or(target))?;
         }
+        // A child of another thread may have inherited a file that was written above, and a mount with a writer cannot
+        // become read-only. A new mount of the same files has none.
+        mount_bind_recursive(STAGE, STAGE)?;
+        chdir(STAGE)?;
         Ok(mount_remount(".", INERT | MountFlags::BIND | MountFlags::RDONLY, "")?)
     }
 }
