@@ -1,5 +1,4 @@
-//! The peer: the current Docker that `tests/install bench` unpacks, started by hand on a host of its own, as a swarm
-//! of one node.
+//! The peer: the current Docker that `tests/install bench` unpacks, started by hand on a host of its own, in a swarm.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -31,11 +30,30 @@ pub(crate) struct Docker<'h> {
 }
 
 impl<'h> Docker<'h> {
-    /// Starts it with everything below `root`.
+    /// Starts a swarm of one node, with everything below `root`.
     pub(crate) fn start(host: &'h Host, root: &Path) -> Self {
+        let docker = Self::start_engine(host, root, &[]);
+        docker.must(&["swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127.0.0.1:2377"]);
+        docker
+    }
+
+    /// Starts a swarm on hosts of a LAN, whose first is the manager. They may use `registry` without TLS.
+    pub(crate) fn start_swarm(hosts: &'h [Host], root: &Path, registry: &str) -> Vec<Self> {
+        let start = |host: &'h Host| Self::start_engine(host, &root.join(host.address()), &["--insecure-registry", registry]);
+        let engines: Vec<Self> = hosts.iter().map(start).collect();
+        let manager = hosts[0].address();
+        engines[0].must(&["swarm", "init", "--advertise-addr", manager]);
+        let token = engines[0].must(&["swarm", "join-token", "--quiet", "worker"]);
+        for worker in &engines[1..] {
+            worker.must(&["swarm", "join", "--token", token.trim(), manager]);
+        }
+        engines
+    }
+
+    fn start_engine(host: &'h Host, root: &Path, flags: &[&str]) -> Self {
         let path = |part: &str| root.join(part).display().to_string();
         std::fs::create_dir_all(root.join("client")).expect("/tmp is writable");
-        // `docker build` is the plugin buildx.
+        // `docker build` and `docker compose` are plugins.
         std::os::unix::fs::symlink(installed("usr/libexec/docker/cli-plugins"), path("client/cli-plugins"))
             .expect("/tmp is writable");
         let socket = format!("unix://{}", path("docker.sock"));
@@ -44,14 +62,13 @@ impl<'h> Docker<'h> {
         // There it finds its containerd, runc and proxy.
         command.env("PATH", format!("{}:{}", installed("bin"), std::env::var("PATH").unwrap_or_default()));
         command.args(["--data-root", &path("data"), "--exec-root", &path("exec"), "--pidfile", &path("pid")]);
-        command.args(["--host", &socket]).stdout(Stdio::null()).stderr(log);
+        command.args(["--host", &socket]).args(flags).stdout(Stdio::null()).stderr(log);
         let child = command.spawn().expect("nsenter starts");
         let docker = Self { host, socket, root: root.to_owned(), child };
         wait::until("dockerd answers", Duration::from_secs(60), || {
             let output = programs::output(&mut docker.command(&["version"]));
             if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
         });
-        docker.must(&["swarm", "init", "--advertise-addr", "127.0.0.1", "--listen-addr", "127.0.0.1:2377"]);
         docker
     }
 

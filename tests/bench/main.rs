@@ -4,12 +4,13 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `lists`, `layer` (or only its `hosts`), `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`.
+//! `lists`, `layer` (or only its `hosts`), `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`, `deploy`, `wake`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod before;
 mod build;
 mod burst;
+mod deploy;
 mod docker;
 mod fleet;
 mod floor;
@@ -22,6 +23,7 @@ mod memory;
 mod names;
 mod net;
 mod observe;
+mod page;
 mod podman;
 mod quorum;
 mod rate;
@@ -31,6 +33,7 @@ mod runc;
 mod scale;
 mod shell;
 mod volumes;
+mod wake;
 
 use std::path::{Path, PathBuf};
 
@@ -49,6 +52,21 @@ pub(crate) const NETWORK_POOL: [&str; 2] = ["--network-pool", "8"];
 /// Turns of one client after the other, and at a time.
 const LIVES: usize = 400;
 
+/// Measures a part in a directory, and prints it.
+type Part = fn(&Path);
+
+/// The parts that set up their own hosts and peers.
+const OWN_HOSTS: [(&str, Part); 8] = [
+    ("deploy", deploy::print),
+    ("wake", wake::print),
+    ("raft", quorum::print),
+    ("volumes", volumes::print),
+    ("burst", burst::print),
+    ("registry", registry::print),
+    ("fleet", fleet::print),
+    ("observe", observe::print),
+];
+
 fn main() {
     if std::env::args().skip(1).eq(["hosts"]) {
         return net::print_hosts(itest::scratch().path());
@@ -57,29 +75,13 @@ fn main() {
     let parts: Vec<String> = std::env::args().skip(1).collect();
     let is_wanted = |part: &str| parts.is_empty() || parts.iter().any(|wanted| wanted == part);
     let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
-    if is_wanted("raft") {
-        quorum::print(dir.path());
+    for (name, print) in OWN_HOSTS {
+        if is_wanted(name) {
+            let own = tempfile::tempdir_in(dir.path()).expect("/tmp is writable");
+            print(own.path());
+        }
     }
-    if is_wanted("volumes") {
-        volumes::print(&dir.path().join("volumes"));
-    }
-    if is_wanted("burst") {
-        burst::print(&dir.path().join("burst"));
-    }
-    if is_wanted("registry") {
-        registry::print(&dir.path().join("own-registry"));
-    }
-    if is_wanted("fleet") {
-        fleet::print(&dir.path().join("fleet"));
-    }
-    if is_wanted("observe") {
-        observe::print(&dir.path().join("observe"));
-    }
-    if parts.is_empty()
-        || parts.iter().any(|part| {
-            !["raft", "volumes", "observe", "fleet", "burst", "registry"].contains(&part.as_str())
-        })
-    {
+    if parts.is_empty() || parts.iter().any(|part| OWN_HOSTS.iter().all(|(name, _)| name != part)) {
         beside_docker(dir.path(), is_wanted);
     }
 }

@@ -10,7 +10,7 @@ use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
 
 use crate::before::Before;
-use crate::docker::Docker;
+use crate::docker::{self, Docker};
 use crate::floor::Floor;
 use crate::group::Group;
 use crate::measure::{self, Samples};
@@ -21,7 +21,7 @@ use crate::shell::Shell;
 /// Turns of each side.
 const TIMES: usize = 30;
 /// Turns beside an earlier build, which differs by a few percent.
-const TIMES_BESIDE_BEFORE: usize = 500;
+const TIMES_BESIDE_BEFORE: usize = 200;
 /// Lives under strace.
 const TRACED: u64 = 10;
 
@@ -69,6 +69,13 @@ impl Side {
         Self::new(name, line, host, group, vec![solo.agent_pid(), solo.keeper_pid()])
     }
 
+    /// Docker's client with that agent. A process is in one group only, so the agent is in that of [`Side::ours`].
+    fn on_our_socket(name: &'static str, arguments: &str, host: &Host, solo: &Solo<'_>) -> Self {
+        let socket = crate::socket(solo).with_file_name("docker.sock");
+        let line = format!("{} --host unix://{} {arguments}", docker::program("docker"), socket.display());
+        Self::new(name, line, host, Group::new(&name.replace(' ', "-")), Vec::new())
+    }
+
     fn turn(&mut self) {
         let line = self.line.clone();
         let taken = self.shell.measure(&line, &self.group);
@@ -107,12 +114,16 @@ pub(crate) struct Sides<'a> {
 pub(crate) fn print(sides: &Sides<'_>) {
     let Sides { dir, ours, theirs, .. } = *sides;
     let own = Side::ours("ctl container run --rm", &crate::ctl(), ours, sides.solo);
+    let run = format!("run --rm {ADDRESS}/{} true", crate::IMAGE);
+    let client = Side::on_our_socket("docker run on ours", &run, ours, sides.solo);
+    let client_alone = Side::on_our_socket("docker ps on ours", "ps --quiet", ours, sides.solo);
     // Not the peers' host, where Docker's firewall rules would slow it.
     let host = Host::new("before");
     if let Some(before) = Before::start(&host, &dir.join("solo-before"), &crate::NETWORK_POOL) {
         let _registry = Registry::start(&host, dir);
         let earlier = Side::ours("ctl before", &before.ctl, &host, &before.solo);
-        return compare(dir, &mut [own, earlier], TIMES_BESIDE_BEFORE);
+        let earlier_client = Side::on_our_socket("docker run before", &run, &host, &before.solo);
+        return compare(dir, &mut [own, earlier, client, earlier_client, client_alone], TIMES_BESIDE_BEFORE);
     }
     let podmans = Group::new("podman");
     let podman = sides.podman.line(&podmans);
@@ -122,6 +133,8 @@ pub(crate) fn print(sides: &Sides<'_>) {
     let floor = sides.floor.line(&sides.runc.layer());
     let mut all = [
         own,
+        client,
+        client_alone,
         Side::new("bare system calls", floor, theirs, Group::new("floor"), Vec::new()),
         Side::new("runc run", sides.runc.line(), theirs, Group::new("runc"), Vec::new()),
         Side::new("docker run --rm", docker, theirs, dockers, sides.docker.daemons()),
