@@ -5,6 +5,7 @@
 mod client;
 mod codec;
 pub mod frames;
+mod response_body;
 mod server;
 
 pub use self::client::{Call, Client, Transport};

@@ -81,6 +81,20 @@ pub struct AssignmentSet {
     pub tasks: BTreeMap<TaskId, Assignment>,
 }
 
+/// The tasks that an agent has been sent. The leader has these for every task, so they hold only what tells a change.
+#[derive(Clone, Debug, Default)]
+pub struct SentTasks {
+    tasks: BTreeMap<TaskId, Sent>,
+}
+
+#[derive(Clone, Debug)]
+struct Sent {
+    desired: Desired,
+    state: TaskState,
+    has_stack_rules: bool,
+    route_ports: Vec<u16>,
+}
+
 /// What turns one set into another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AssignmentDiff {
@@ -195,7 +209,33 @@ pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
     AssignmentSet { tasks: tasks.map(|task| (task.id, assignment(state, task))).collect() }
 }
 
-impl AssignmentSet {
+impl Sent {
+    fn of(assignment: &Assignment) -> Self {
+        Self {
+            desired: assignment.desired,
+            state: assignment.state,
+            has_stack_rules: assignment.stack.is_some(),
+            route_ports: assignment.route_ports.clone(),
+        }
+    }
+
+    fn may_pull(&self) -> bool {
+        self.desired <= Desired::Running && self.state < TaskState::Ready
+    }
+}
+
+impl SentTasks {
+    /// The tasks whose images may still have to be pulled: the first `limit` of all, and those among `new`.
+    pub(crate) fn pulling<'a>(
+        &'a self,
+        limit: usize,
+        new: &'a [Assignment],
+    ) -> impl Iterator<Item = &'a TaskId> {
+        let all = self.tasks.iter().filter(|(_, sent)| sent.may_pull()).map(|(id, _)| id);
+        let new = new.iter().filter(|new| Sent::of(new).may_pull()).map(|new| &new.task);
+        all.take(limit).chain(new)
+    }
+
     /// Brings the set that an agent has up to `state`, and returns what to send it. A task of which only the observed state
     /// is another is not sent again: the agent said so itself. One that has become part of a stack is, to keep its volumes.
     pub fn advance(&mut self, state: &State, node: &NodeId) -> AssignmentDiff {
@@ -203,9 +243,9 @@ impl AssignmentSet {
         let mut current = Vec::new();
         for task in state.tasks_on_node(node).filter(|task| belongs(task)) {
             current.push(task.id);
-            let is_same = |sent: &&mut Assignment| {
+            let is_same = |sent: &&mut Sent| {
                 sent.desired == task.desired
-                    && (sent.stack.is_some() || stack_rules(state, task).is_none())
+                    && (sent.has_stack_rules || stack_rules(state, task).is_none())
                     && sent.route_ports == state.route_ports(task)
             };
             match self.tasks.get_mut(&task.id).filter(is_same) {
@@ -213,7 +253,7 @@ impl AssignmentSet {
                 None => update.push(assignment(state, task)),
             }
         }
-        self.tasks.extend(update.iter().map(|new| (new.task, new.clone())));
+        self.tasks.extend(update.iter().map(|new| (new.task, Sent::of(new))));
         // Both are in the order of IDs.
         let mut current = current.iter().peekable();
         let remove: Vec<_> =

@@ -8,7 +8,7 @@ use controller_api::convert;
 use controller_api::error::ApiError;
 use controller_base::pace;
 use controller_ca::{Ca, file_value, wanted_roots};
-use controller_core::assign::{AssignmentDiff, AssignmentSet};
+use controller_core::assign::{AssignmentDiff, SentTasks};
 use controller_core::image::peers::image_peers;
 use controller_core::network::fabric::fabric;
 use controller_core::{NodeId, State};
@@ -23,8 +23,8 @@ use tonic::Status;
 use super::round::Round;
 use crate::Context;
 
-/// The way down to the agent.
-pub(crate) type Sender = mpsc::Sender<Result<v1::SessionResponse, Status>>;
+/// The way down to the agent. Messages are boxed, because a channel allocates room for 32 at a time.
+pub(crate) type Sender = mpsc::Sender<Result<Box<Down>, Status>>;
 
 /// The shortest pause after a turn. Changes during it become one message.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -71,7 +71,7 @@ pub(crate) async fn run(
             changes.mark_changed();
         }
         if let Some(message) = chain.next(&mut turn) {
-            place.send(Ok(v1::SessionResponse { message: Some(Down::Assignments(message)) }));
+            place.send(Ok(Box::new(Down::Assignments(message))));
         }
         drop(turn);
         tokio::time::sleep(pace::pause(began.elapsed(), MIN_PAUSE, MAX_PAUSE)).await;
@@ -94,7 +94,7 @@ struct Chain {
     /// As they were last sent.
     managers: Option<v1::Managers>,
     /// The assignments that the agent has, and the State that they came from.
-    sent: Option<(AssignmentSet, State)>,
+    sent: Option<(SentTasks, State)>,
     images: dispatch::LastSent,
     routing: LastSent,
     volumes: controller_volumes::dispatch::LastSent,
@@ -121,7 +121,7 @@ impl Chain {
                 (set, diff, fabric, Some(id(self.count)))
             }
             None => {
-                let mut set = AssignmentSet::default();
+                let mut set = SentTasks::default();
                 let diff = set.advance(&state, &self.node);
                 (set, diff, fabric(&state, &self.node), None)
             }

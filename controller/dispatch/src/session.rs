@@ -20,6 +20,7 @@ use proto::v1::session_response::Message as Down;
 use proto::{Responses, Streaming, v1};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status};
 use tracing::Instrument as _;
@@ -63,7 +64,8 @@ pub(crate) fn open(
     };
     // Not in the span of the call: a session lasts for days.
     tokio::spawn(session.instrument(tracing::info_span!(parent: None, "session", %node)));
-    Ok(Box::pin(ReceiverStream::new(answers)))
+    let response = |message: Box<Down>| v1::SessionResponse { message: Some(*message) };
+    Ok(Box::pin(ReceiverStream::new(answers).map(move |answer| answer.map(response))))
 }
 
 async fn run(
@@ -104,8 +106,7 @@ async fn run(
         usage_interval_ms: milliseconds(usage::INTERVAL),
         takes_health: true,
     };
-    let welcome = v1::SessionResponse { message: Some(Down::Welcome(welcome)) };
-    if sender.send(Ok(welcome)).await.is_err() {
+    if sender.send(Ok(Box::new(Down::Welcome(welcome)))).await.is_err() {
         return Ok(());
     }
     context.leader.heard(node);

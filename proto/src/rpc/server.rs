@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 use tower::service_fn;
 
 use super::codec::{Codec, Payload, Streaming, decode, erase};
+use super::response_body::{ResponseBody, Source};
 use crate::rules::Rpc;
 
 /// The largest message of a client, unless its service allows more. It is gRPC's usual limit.
@@ -68,7 +69,11 @@ impl Service {
             };
             let mut grpc = Grpc::new(Codec).max_decoding_message_size(self.max_message_bytes);
             let handler = service_fn(move |request| (self.dispatch)(rpc.method(), request));
-            Ok(grpc.streaming(handler, request).await)
+            let mut response = grpc.streaming(handler, request).await;
+            Ok(match response.extensions_mut().remove::<Source>() {
+                Some(source) => response.map(|encoder| Body::new(ResponseBody::new(source, encoder))),
+                None => response,
+            })
         })
     }
 }
@@ -115,5 +120,13 @@ pub(crate) fn reply_one<T: Payload>(reply: Reply<T>) -> Outgoing {
 }
 
 pub(crate) fn reply_stream<T: Payload>(reply: Reply<Responses<T>>) -> Outgoing {
-    Ok(reply?.map(|messages| messages.map_ok(erase).boxed()))
+    Ok(with_source(reply?.map(|messages| messages.map_ok(erase).boxed())))
+}
+
+/// Adds the [`Source`] of its messages to a response, for [`Service::serve`].
+fn with_source(response: Response<Responses<Box<dyn Payload>>>) -> Response<Responses<Box<dyn Payload>>> {
+    let (metadata, messages, mut extensions) = response.into_parts();
+    let source = Source::new(messages);
+    extensions.insert(source.clone());
+    Response::from_parts(metadata, source.messages(), extensions)
 }

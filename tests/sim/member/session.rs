@@ -1,7 +1,7 @@
 //! What the dispatcher of a controller does: one session per node, its assignments whole first, then what changed.
 
 use controller_api::convert;
-use controller_core::assign::AssignmentSet;
+use controller_core::assign::SentTasks;
 use controller_core::{Command, Input, NodeDescription, NodeId};
 use proto::v1::{Assignments, VolumeAssignments};
 
@@ -17,7 +17,7 @@ pub(crate) struct Seat {
     /// The node is registered.
     welcome: bool,
     count: u64,
-    sent: Option<AssignmentSet>,
+    sent: Option<SentTasks>,
     volumes: VolumeAssignments,
 }
 

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::assign::{Assignment, AssignmentSet};
+use crate::assign::{Assignment, SentTasks};
 use crate::ids::{NodeId, ServiceId};
-use crate::object::{Desired, TaskSpec, TaskState};
+use crate::object::{Task, TaskSpec, TaskState};
 use crate::spec::image::CLUSTER;
 use crate::state::State;
 
@@ -37,12 +37,11 @@ pub struct ImagePeer {
 pub fn image_peers(
     state: &State,
     own: &NodeId,
-    set: &AssignmentSet,
+    sent: &SentTasks,
     new: &[Assignment],
 ) -> BTreeMap<ServiceId, Vec<ImagePeer>> {
-    let fetches = |task: &&Assignment| task.desired <= Desired::Running && task.state < TaskState::Ready;
     let mut found = BTreeMap::new();
-    for task in set.tasks.values().filter(fetches).take(MAX_REPEATED).chain(new.iter().filter(fetches)) {
+    for task in sent.pulling(MAX_REPEATED, new).filter_map(|id| state.task(id)) {
         found.entry(task.service).or_insert_with(|| of_service(state, task));
     }
     found.retain(|_, peers| peers.iter().any(|peer| peer.node != *own));
@@ -66,7 +65,7 @@ impl From<&crate::object::Node> for ImagePeer {
 }
 
 /// In the order of slots, which is the same for whoever asks.
-fn of_service(state: &State, like: &Assignment) -> Vec<ImagePeer> {
+fn of_service(state: &State, like: &Task) -> Vec<ImagePeer> {
     // What the name stood for, where that is known: a moved tag is another image.
     let image = |spec: &TaskSpec| (spec.container.image.clone(), spec.digest.clone());
     let wanted = image(&like.spec);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use controller_core::{
     Desired, NodeId, RoutePorts, State, TaskId, TaskState, TaskStatus,
-    assign::{Assignment, AssignmentSet, assignments},
+    assign::{Assignment, AssignmentSet, SentTasks, assignments},
 };
 
 /// What the agent does with tasks of an image.
@@ -29,6 +29,7 @@ const STOP_TURNS: u32 = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Agent {
     known: AssignmentSet,
+    sent: SentTasks,
     tasks: BTreeMap<TaskId, TaskState>,
     stopping: BTreeMap<TaskId, u32>,
     /// For how many turns each task that routes lead to has run.
@@ -57,7 +58,7 @@ impl Agent {
     /// Takes the difference to what the State wants of its node.
     pub(crate) fn receive(&mut self, state: &State, node: &NodeId) {
         let wanted = assignments(state, node);
-        let change = self.known.clone().advance(state, node);
+        let change = self.sent.advance(state, node);
         for task in &change.remove {
             self.tasks.remove(task);
             self.stopping.remove(task);

@@ -1,6 +1,6 @@
 //! Which nodes are told of each other, so that they can share a service's image.
 
-use controller_core::assign::assignments;
+use controller_core::assign::SentTasks;
 use controller_core::image::peers::{ImagePeer, image_peers};
 use controller_core::{Input, NodeId};
 
@@ -9,7 +9,9 @@ use crate::cluster::{Cluster, NODE, spec};
 /// Names of the nodes that `node` is told of for `service`, those that have the image in capitals.
 fn told(cluster: &Cluster, node: &str, service: &str) -> Vec<String> {
     let id = cluster.state.node_by_name(node).unwrap().id;
-    let peers = image_peers(&cluster.state, &id, &assignments(&cluster.state, &id), &[]);
+    let mut sent = SentTasks::default();
+    sent.advance(&cluster.state, &id);
+    let peers = image_peers(&cluster.state, &id, &sent, &[]);
     let name = |id: &NodeId| cluster.state.node(id).unwrap().name.clone();
     let word = |peer: &ImagePeer| match peer.has_image {
         true => name(&peer.node).to_uppercase(),
