@@ -1,11 +1,13 @@
 //! Solved file systems: a stack of layers, or a plain directory.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use agent_engine::content::Digest;
 use agent_engine::image::DraftLayer;
 use agent_engine::{Building, Engine};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::digests::Digests;
@@ -36,6 +38,8 @@ pub(crate) struct Files {
     /// Removes the directory when it is dropped.
     pub(crate) owner: Building,
     pub(crate) digests: Digests,
+    /// The layer that each operation last made of it, or of a version that differed little.
+    pub(crate) copies: Mutex<HashMap<String, Digest>>,
     /// The time of a commit, or a download's `Last-Modified`, in seconds since 1970.
     pub(crate) modified: Option<i64>,
 }
@@ -48,7 +52,7 @@ impl Layer {
 
 impl Files {
     pub(crate) fn new(id: Digest, owner: Building) -> Self {
-        Self { id, owner, digests: Digests::default(), modified: None }
+        Self { id, owner, digests: Digests::default(), copies: Mutex::default(), modified: None }
     }
 
     /// Unpacks a tar archive, compressed or not.

@@ -80,6 +80,10 @@ pub(crate) async fn collect(
 ) -> Result<Reclaimed, PullError> {
     let _alone = inner.collecting.lock().await;
     let _collecting = inner.leases.collecting();
+    let scope = match scope {
+        Scope::Only(some) => Scope::Only(inner.snapshots.with_bases(some)),
+        Scope::Everything => scope,
+    };
     let things = {
         let records = inner.store.records().await?;
         let mut awaited = inner.unfinished.kept().await?;

@@ -4,6 +4,7 @@
 //! - A **layer** is the content of one archive as a directory, named by its diff id, the digest of the uncompressed
 //!   archive. It is complete, durable and never changed. Layers know nothing of each other: whiteouts are in overlay's
 //!   own form, so an image is merely an order of layers.
+//! - A **delta** stores a layer as what it adds to another one, its base (`delta.rs`). Only [`Snapshots::lower_dirs`] shows that.
 //! - An **incoming** layer is a directory that is being filled. It is not a layer until it is committed.
 //! - A **snapshot** is what one container needs for its root: its lowers, and an upper and a work directory of its own.
 //!
@@ -54,6 +55,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::content::Digest;
 
 mod container;
+mod delta;
 mod layer;
 mod mountpoints;
 pub mod size;
@@ -138,6 +140,8 @@ struct Inner {
     next: AtomicU64,
     /// Sizes of layers, which never change, as far as somebody asked.
     sizes: Mutex<BTreeMap<DiffId, u64>>,
+    /// The base of each layer that is stored as a delta.
+    bases: Mutex<BTreeMap<DiffId, DiffId>>,
 }
 
 /// A failure of the snapshot store.
@@ -172,7 +176,7 @@ impl Snapshots {
     /// Opens the store in `root`, creating it if needed, and removes what a crash left half-made.
     pub fn open(root: impl AsRef<Path>) -> Result<Self, SnapshotError> {
         let root = root.as_ref().to_path_buf();
-        for name in ["layers", "containers", "incoming", "trash"] {
+        for name in ["layers", "deltas", "containers", "incoming", "trash"] {
             let dir = root.join(name);
             DirBuilder::new()
                 .recursive(true)
@@ -181,6 +185,7 @@ impl Snapshots {
                 .map_err(|fault| store(&dir, &fault))?;
         }
         mountpoints::ensure(&root.join("mountpoints"))?;
+        let bases = Mutex::new(delta::read_bases(&root)?);
         for name in ["incoming", "trash"] {
             let dir = root.join(name);
             for entry in fs::read_dir(&dir).map_err(|fault| store(&dir, &fault))? {
@@ -188,7 +193,7 @@ impl Snapshots {
                 fs::remove_dir_all(&path).map_err(|fault| store(&path, &fault))?;
             }
         }
-        Ok(Self { inner: Arc::new(Inner { root, next: AtomicU64::new(0), sizes: Mutex::default() }) })
+        Ok(Self { inner: Arc::new(Inner { root, next: AtomicU64::new(0), sizes: Mutex::default(), bases }) })
     }
 
     /// Whether a layer is there.
@@ -196,19 +201,23 @@ impl Snapshots {
         self.layer_path(layer).is_dir()
     }
 
-    /// Where a layer lies if it is there.
+    /// Where a layer lies if it is there; of a delta, only what differs from its base.
     pub fn layer_path(&self, layer: &DiffId) -> PathBuf {
-        self.dir("layers").join(layer.hex())
+        self.base_of(layer).map_or_else(|| self.whole_path(layer), |base| self.delta_path(layer, &base))
     }
 
-    /// Every layer that is there. Blocking.
+    /// The directories that make up these layers, topmost first. `layers` are in the image's order, base first.
+    pub fn lower_dirs(&self, layers: &[DiffId]) -> Vec<PathBuf> {
+        let dirs =
+            |layer| [Some(self.layer_path(layer)), self.base_of(layer).map(|base| self.whole_path(&base))];
+        layers.iter().rev().flat_map(dirs).flatten().collect()
+    }
+
+    /// Every layer that is there, deltas before their bases. Blocking.
     pub fn layers(&self) -> Result<Vec<DiffId>, SnapshotError> {
-        let names = names(&self.dir("layers"))?;
-        let digest = |hex: &String| {
-            let algorithm = if hex.len() == 64 { "sha256" } else { "sha512" };
-            format!("{algorithm}:{hex}").parse().ok()
-        };
-        Ok(names.iter().filter_map(digest).collect())
+        let mut layers: Vec<DiffId> = self.inner.bases.lock().keys().cloned().collect();
+        layers.extend(names(&self.dir("layers"))?.iter().filter_map(|hex| diff_id(hex)));
+        Ok(layers)
     }
 
     /// Starts a layer: an empty directory that becomes one by [`IncomingLayer::commit`]. Blocking.
@@ -221,14 +230,18 @@ impl Snapshots {
         self.discard_layer(layer)?.map_or(Ok(()), |layer| self.bury(layer).map(drop))
     }
 
-    /// Takes a layer out of sight; `None` when it is not there. What is left of it goes with [`Snapshots::bury`], or
-    /// with the next opening. Blocking.
+    /// Takes a layer out of sight; `None` when it is not there, or is the base of a delta. What is left of it goes with
+    /// [`Snapshots::bury`], or with the next opening. Blocking.
     pub(crate) fn discard_layer(&self, layer: &DiffId) -> Result<Option<Discarded>, SnapshotError> {
+        if self.inner.bases.lock().values().any(|base| base == layer) {
+            return Ok(None);
+        }
         let path = self.layer_path(layer);
         let trash = self.fresh("trash");
         match fs::rename(&path, &trash) {
             Ok(()) => {
                 self.sizes().remove(layer);
+                self.inner.bases.lock().remove(layer);
                 Ok(Some(Discarded(trash)))
             }
             Err(fault) if fault.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -244,8 +257,16 @@ impl Snapshots {
         Ok(bytes)
     }
 
-    /// Bytes of the files of a layer. Blocking.
+    /// Bytes of the files of a layer, however it is stored. Blocking.
     pub(crate) fn layer_size(&self, layer: &DiffId) -> Result<u64, SnapshotError> {
+        let stored = self.stored_size(layer)?;
+        let Some(base) = self.base_of(layer) else { return Ok(stored) };
+        let replaced = delta::replaced_bytes(&self.layer_path(layer), &self.whole_path(&base));
+        Ok((stored + self.stored_size(&base)?).saturating_sub(replaced))
+    }
+
+    /// Bytes of the files in [`Snapshots::layer_path`]. Blocking.
+    pub(crate) fn stored_size(&self, layer: &DiffId) -> Result<u64, SnapshotError> {
         if let Some(known) = self.sizes().get(layer) {
             return Ok(*known);
         }
@@ -313,6 +334,10 @@ impl Snapshots {
         blocking(move || size::of(&upper).map_err(|fault| store(&upper, &fault))).await
     }
 
+    fn whole_path(&self, layer: &DiffId) -> PathBuf {
+        self.dir("layers").join(layer.hex())
+    }
+
     fn dir(&self, name: &str) -> PathBuf {
         self.inner.root.join(name)
     }
@@ -346,6 +371,11 @@ async fn blocking<T: Send + 'static>(
         reason: fault.to_string(),
     };
     tokio::task::spawn_blocking(work).await.map_err(|fault| failed(&fault))?
+}
+
+fn diff_id(hex: &str) -> Option<DiffId> {
+    let algorithm = if hex.len() == 64 { "sha256" } else { "sha512" };
+    format!("{algorithm}:{hex}").parse().ok()
 }
 
 fn names(dir: &Path) -> Result<Vec<String>, SnapshotError> {

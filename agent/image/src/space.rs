@@ -60,7 +60,7 @@ impl Images {
             sizes.extend(inner.content.list()?.into_iter().map(|(blob, size)| ((Kind::Blob, blob), size)));
             for layer in inner.snapshots.layers()? {
                 // One that goes at this moment takes nothing.
-                let size = inner.snapshots.layer_size(&layer).unwrap_or_default();
+                let size = inner.snapshots.stored_size(&layer).unwrap_or_default();
                 sizes.insert((Kind::Layer, layer), size);
             }
             let mut parts = Vec::new();
@@ -68,14 +68,14 @@ impl Images {
                 let all = reach(inner.content.as_ref(), &image.id)?;
                 let users = users(&all, &image.names);
                 let layers = image.variants.iter().flat_map(|variant| variant.layers.clone());
-                let things = things(all, layers);
+                let things = things(all, inner.snapshots.with_bases(layers));
                 parts.push((image, things, users));
             }
             let mut by_containers = Things::new();
             for manifest in &in_use.manifests {
                 by_containers.extend(things(reach(inner.content.as_ref(), manifest)?, []));
             }
-            by_containers.extend(things(hosted, in_use.layers));
+            by_containers.extend(things(hosted, inner.snapshots.with_bases(in_use.layers)));
             let mut space = sum(&sizes, parts, &by_containers);
             space.garbage_bytes += inner.content.partials()?.into_iter().map(|(_, size)| size).sum::<u64>();
             Ok(space)

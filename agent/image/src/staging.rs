@@ -2,6 +2,7 @@
 //! A lease keeps all of them from garbage collection for as long as a [`Staging`] lives.
 
 mod compress;
+mod difference;
 mod layer;
 pub(crate) mod publish;
 
@@ -122,7 +123,19 @@ impl Staging {
         &self,
         write: impl FnOnce(&mut dyn Write) -> Result<(), PackFailure> + Send + 'static,
     ) -> Result<DraftLayer, PullError> {
-        self.blocking(move |inner, lease, caller| layer::write(inner, lease, caller, Box::new(write))).await
+        self.layer_like(None, write).await
+    }
+
+    /// As [`Staging::layer`]. If it differs little from the `similar` one, only the difference is unpacked.
+    pub async fn layer_like(
+        &self,
+        similar: Option<Digest>,
+        write: impl FnOnce(&mut dyn Write) -> Result<(), PackFailure> + Send + 'static,
+    ) -> Result<DraftLayer, PullError> {
+        self.blocking(move |inner, lease, caller| {
+            layer::write(inner, lease, caller, similar, Box::new(write))
+        })
+        .await
     }
 
     /// Unpacks a layer whose blob is here, and checks it against its diff id.

@@ -1,5 +1,6 @@
 //! File actions. They need no container: each becomes entries of the layer's archive.
 
+use agent_engine::content::Digest;
 use agent_engine::files::{FileKind, LayerWriter, PackFault, Rewrite, Tree, join};
 use agent_engine::image::DraftLayer;
 use buildkit::pb::file_action::Action;
@@ -31,7 +32,7 @@ struct Items<'a> {
     all: Vec<(Vec<u8>, Item, Rewrite)>,
 }
 
-/// Writes the layer of a COPY, ADD or WORKDIR. `sources` are the solved `reads`.
+/// Writes the layer of a COPY, ADD or WORKDIR. `sources` are the solved `reads`, and `similar` is what the step made last time.
 pub(super) async fn apply(
     build: &Build,
     actions: &[Action],
@@ -39,6 +40,7 @@ pub(super) async fn apply(
     base: &[Layer],
     parents: Parents,
     sources: &[Snapshot],
+    similar: Option<Digest>,
 ) -> Result<DraftLayer> {
     let base = Snapshot::Layers(base.to_vec());
     let owner = match actions.first().and_then(graph::owner) {
@@ -52,7 +54,7 @@ pub(super) async fn apply(
     let Items { base, all, .. } = items;
     let (uid, gid) = owner.unwrap_or_default();
     let now = build.now();
-    let written = build.staging().layer(move |sink| {
+    let written = build.staging().layer_like(similar, move |sink| {
         let mut writer = LayerWriter::new(sink, Some(base), Rewrite::default(), now);
         for (path, item, rewrite) in all {
             writer.rewrite(rewrite);

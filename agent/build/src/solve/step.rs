@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use agent_engine::image::DraftLayer;
+use buildkit::pb::file_action::Action;
 use futures::future::{BoxFuture, FutureExt as _, try_join_all};
 
 use super::link::Parents;
@@ -9,7 +11,10 @@ use super::{Build, Solved, exec, files, key};
 use crate::cache::Entry;
 use crate::error::{Error, Result};
 use crate::graph::{Kind, Node, Selection, State, Step, Work};
-use crate::snapshot::{Layer, Snapshot};
+use crate::snapshot::{Files, Layer, Snapshot};
+
+/// For so many steps that copy from one context, the last layer is remembered.
+const MAX_REMEMBERED_COPIES: usize = 256;
 
 /// The digest of all operations and sources that lead to a node. It fetches sources, but runs no step.
 fn recipe(build: &Arc<Build>, node: &Arc<Node>) -> BoxFuture<'static, Result<String>> {
@@ -90,27 +95,39 @@ pub(super) async fn solve(build: &Arc<Build>, node: &Arc<Node>, step: &Step) -> 
         _ => None,
     };
     let prefix = parents.as_ref().map_or_else(|| key::of_layers(&base), Parents::digest);
-    let attempt = Attempt { build, node, step, base, parents, prefix, recipe };
+    let operation = build.scoped(&key::of_operation(&step.work, &node.platform, build.epoch()));
+    let attempt = Attempt { build, node, step, base, parents, prefix, operation, recipe };
     if let Some(key) = last_key.filter(|key| key.starts_with(&attempt.prefix))
         && let Some(solved) = attempt.find(&key).await?
     {
         return Ok(solved);
     }
     let reads = solve_reads().await?;
-    let mut digests = Vec::new();
-    for (snapshot, read) in reads.iter().zip(&step.reads) {
-        digests.push(build.digest(snapshot, &read.selection).await?);
-    }
-    let operation = key::of_operation(&step.work, &node.platform, build.epoch());
-    let key = key::of_step(&attempt.prefix, build.scoped(&operation), digests);
+    let digests = async {
+        let mut digests = Vec::new();
+        for (snapshot, read) in reads.iter().zip(&step.reads) {
+            digests.push(build.digest(snapshot, &read.selection).await?);
+        }
+        Ok::<_, Error>(digests)
+    };
+    let (copied, digests) = tokio::join!(biased; attempt.copy_ahead(&reads), digests);
+    let key = key::of_step(&attempt.prefix, attempt.operation.clone(), digests?);
     if node.ignores_cache {
-        return attempt.run(&key, &reads).await;
+        return attempt.run(&key, &reads, copied).await;
     }
     // Another build that needs the same step waits here, and then finds it in the cache.
     let _only_one = build.building.lock(&key).await;
     match attempt.find(&key).await? {
         Some(solved) => Ok(solved),
-        None => attempt.run(&key, &reads).await,
+        None => attempt.run(&key, &reads, copied).await,
+    }
+}
+
+/// The directory that a step copies from, unless that is a stage or an image.
+fn context(reads: &[Snapshot]) -> Option<&Files> {
+    match reads.first()? {
+        Snapshot::Files(files) => Some(files),
+        Snapshot::Layers(_) => None,
     }
 }
 
@@ -124,6 +141,7 @@ struct Attempt<'a> {
     parents: Option<Parents>,
     /// What the keys of all steps on this base begin with.
     prefix: String,
+    operation: String,
     recipe: Option<String>,
 }
 
@@ -141,18 +159,42 @@ impl Attempt<'_> {
         self.finish(entries, true).await.map(Some)
     }
 
-    /// Runs the step and stores its outputs under `key`.
-    async fn run(&self, key: &str, reads: &[Snapshot]) -> Result<Solved> {
+    /// A copy of files that have been edited since the last one is hardly ever in the cache. So its layer is written while its
+    /// key is computed, which takes as long. A failure is left to [`Attempt::run`].
+    async fn copy_ahead(&self, reads: &[Snapshot]) -> Option<DraftLayer> {
+        let Work::Files(actions) = &self.step.work else { return None };
+        let context = context(reads).filter(|context| context.copies.lock().contains_key(&self.operation))?;
+        let mut copied = self.step.reads.iter().take(actions.len());
+        copied.find(|read| context.digests.get(&read.selection).is_none())?;
+        self.copy(actions, reads).await.ok()
+    }
+
+    async fn copy(&self, actions: &[Action], reads: &[Snapshot]) -> Result<DraftLayer> {
+        let base = if self.step.is_linked { &[][..] } else { &self.base };
+        let parents = self.parents.clone().unwrap_or_default();
+        let copies = context(reads).map(|context| &context.copies);
+        let similar = copies.and_then(|copies| copies.lock().remove(&self.operation));
+        let similar = similar.filter(|_| !self.node.ignores_cache);
+        let layer = files::apply(self.build, actions, &self.step.reads, base, parents, reads, similar)
+            .boxed()
+            .await?;
+        if let Some(copies) = copies.filter(|copies| copies.lock().len() < MAX_REMEMBERED_COPIES) {
+            copies.lock().insert(self.operation.clone(), layer.diff_id.clone());
+        }
+        Ok(layer)
+    }
+
+    /// Runs the step, unless its layer has been `copied` ahead, and stores its outputs under `key`.
+    async fn run(&self, key: &str, reads: &[Snapshot], copied: Option<DraftLayer>) -> Result<Solved> {
         let Self { build, node, base, .. } = self;
         let vertex = build.progress.vertex(&node.id, &node.name);
         let work = async {
             let layers = match &self.step.work {
                 Work::Exec(exec) => exec::run(build, node, exec, base, reads, &vertex).boxed().await?,
-                Work::Files(actions) => {
-                    let base = if self.step.is_linked { &[][..] } else { base };
-                    let parents = self.parents.clone().unwrap_or_default();
-                    vec![files::apply(build, actions, &self.step.reads, base, parents, reads).boxed().await?]
-                }
+                Work::Files(actions) => match copied {
+                    Some(layer) => vec![layer],
+                    None => vec![self.copy(actions, reads).await?],
+                },
             };
             let mut entries = Vec::new();
             let created_ms = wall_clock::now_ms();

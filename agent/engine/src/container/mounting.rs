@@ -114,8 +114,7 @@ impl Mounter {
 
     /// Makes the volumes that are missing, and fills new ones with what the image has at their target.
     pub(crate) async fn make_volumes(&self, record: &Record) -> Result<(), EngineError> {
-        let layers: Vec<PathBuf> =
-            record.layers.iter().rev().map(|layer| self.snapshots.layer_path(layer)).collect();
+        let layers = self.snapshots.lower_dirs(&record.layers);
         for mount in record.config.mounts.iter().filter(|mount| mount.kind == Kind::Volume) {
             let config = VolumeConfig {
                 name: mount.source.clone(),
@@ -208,7 +207,7 @@ impl Mounter {
             // A container of an earlier version.
             None => self.image_to_mount(mount).await?.layers,
         };
-        Ok(layers.iter().rev().map(|layer| self.snapshots.layer_path(layer)).collect())
+        Ok(self.snapshots.lower_dirs(&layers))
     }
 
     async fn image_to_mount(&self, mount: &Mount) -> Result<Image, EngineError> {

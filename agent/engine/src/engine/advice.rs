@@ -18,8 +18,7 @@ impl Engine {
         if !is_plain_user {
             return advice;
         }
-        let layers =
-            layers.iter().rev().map(|layer| self.context.snapshots.layer_path(layer)).collect::<Vec<_>>();
+        let layers = self.context.snapshots.lower_dirs(&layers);
         if let Ok(true) = blocking(move || Ok(user::has_sudo(&layers))).await {
             advice.push(
                 "sudo will not work for this container's user; add --security-opt no-new-privileges=false if that is needed"

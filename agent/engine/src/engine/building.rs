@@ -150,7 +150,7 @@ impl Building {
 
     /// Topmost first.
     fn paths(&self, layers: &[DiffId]) -> Vec<PathBuf> {
-        layers.iter().rev().map(|layer| self.engine.context.snapshots.layer_path(layer)).collect()
+        self.engine.context.snapshots.lower_dirs(layers)
     }
 
     /// Takes in a tree that is part of no image, as an archive, compressed or not: the context of a build, or an archive that is

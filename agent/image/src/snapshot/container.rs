@@ -17,14 +17,10 @@ pub(super) fn prepare(
     owner: IdRange,
 ) -> Result<Mounts, SnapshotError> {
     check(id)?;
-    let mut lower = Vec::with_capacity(layers.len());
-    for layer in layers.iter().rev() {
-        let path = snapshots.layer_path(layer);
-        if !path.is_dir() {
-            return Err(SnapshotError::MissingLayer { layer: layer.clone() });
-        }
-        lower.push(path);
+    if let Some(layer) = layers.iter().rev().find(|layer| !snapshots.has_layer(layer)) {
+        return Err(SnapshotError::MissingLayer { layer: layer.clone() });
     }
+    let mut lower = snapshots.lower_dirs(layers);
     let top = lower.first().ok_or(SnapshotError::NoLayers)?;
     let root = fs::metadata(top).map_err(|fault| store(top, &fault))?;
     let own = snapshots.dir("containers").join(id);

@@ -1,13 +1,9 @@
 //! A layer on its way in: a directory nobody sees until it is complete and on the disk.
 
 use std::fs::{DirBuilder, File};
-use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
-
-use rustix::fs::{CWD, RenameFlags, renameat_with};
-use rustix::io::Errno;
 
 use super::{DiffId, SnapshotError, Snapshots, Writeback, store, sync_dir, sync_file_system};
 
@@ -49,21 +45,28 @@ impl IncomingLayer {
     ///
     /// # Errors
     /// When the disk refuses; the layer is not there then.
-    pub fn commit(mut self, layer: &DiffId) -> Result<(), SnapshotError> {
-        sync_file_system(self.directory(), &self.path)?;
-        let target = self.snapshots.layer_path(layer);
-        match renameat_with(CWD, &self.path, CWD, &target, RenameFlags::NOREPLACE) {
-            Ok(()) => {
-                self.committed = true;
-                sync_dir(&self.snapshots.dir("layers"))
-            }
-            Err(Errno::EXIST | Errno::NOTEMPTY) => Ok(()),
-            Err(fault) => Err(store(&target, &io::Error::from(fault))),
-        }
+    pub fn commit(self, layer: &DiffId) -> Result<(), SnapshotError> {
+        self.commit_over(layer, None)
     }
-}
 
-impl IncomingLayer {
+    /// As [`IncomingLayer::commit`]. With a `base`, which the caller keeps from being collected, the directory is a delta.
+    pub(crate) fn commit_over(mut self, layer: &DiffId, base: Option<&DiffId>) -> Result<(), SnapshotError> {
+        sync_file_system(self.directory(), &self.path)?;
+        let snapshots = &self.snapshots;
+        let whole = snapshots.whole_path(layer);
+        // Held until the rename is done, so that no layer is stored in both ways.
+        let mut bases = snapshots.inner.bases.lock();
+        if bases.contains_key(layer) || whole.is_dir() {
+            return Ok(());
+        }
+        let target = base.map_or(whole, |base| snapshots.delta_path(layer, base));
+        std::fs::rename(&self.path, &target).map_err(|fault| store(&target, &fault))?;
+        bases.extend(base.map(|base| (layer.clone(), base.clone())));
+        drop(bases);
+        self.committed = true;
+        target.parent().map_or(Ok(()), sync_dir)
+    }
+
     /// As [`IncomingLayer::commit`], for what need not outlive a power cut: under a name that is nobody's digest. Blocking.
     pub fn keep_unsynced(mut self, name: &DiffId) -> Result<(), SnapshotError> {
         let target = self.snapshots.layer_path(name);

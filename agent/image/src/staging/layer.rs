@@ -1,11 +1,12 @@
-//! A new layer: its archive goes into the content store and to the unpacking process at the same time.
+//! A new layer: its archive goes into the content store and to the unpacking process at the same time. With a similar layer to
+//! build on, it is stored first, and then only what differs is unpacked.
 
-use std::io::{self, Write};
+use std::io::{self, Read as _, Write};
 
 use serde_json::json;
 
-use super::PackFailure;
 use super::compress::DEFERRED;
+use super::{PackFailure, difference};
 use crate::content::{Digest, Expected, Ingest};
 use crate::lease::Lease;
 use crate::manifest::{Compression, OWN_LAYER};
@@ -17,6 +18,8 @@ use agent_base::caller::Caller;
 
 /// Bytes that are written at once. A smaller layer that is here already, as the empty one often is, is not written at all.
 const BUFFER: usize = 256 << 10;
+/// A smaller layer is unpacked too quickly for a delta to be worth one more directory in every mount.
+const MIN_BASE_BYTES: u64 = 1 << 20;
 
 type Pack = Box<dyn FnOnce(&mut dyn Write) -> Result<(), PackFailure>>;
 
@@ -29,9 +32,11 @@ pub(super) fn write(
     inner: &Inner,
     lease: &Lease,
     caller: &Caller,
+    similar: Option<Digest>,
     pack: Pack,
 ) -> Result<DraftLayer, PullError> {
-    let mut tee = Tee { inner, caller, buffer: Vec::new(), size: 0, sinks: None };
+    let base = similar.and_then(|similar| hold_base(inner, lease, similar));
+    let mut tee = Tee { inner, caller, base, buffer: Vec::new(), size: 0, sinks: None };
     pack(&mut tee).map_err(|error| failed(&error))?;
     let size = tee.size;
     let diff_id = tee.finish(lease)?;
@@ -40,39 +45,88 @@ pub(super) fn write(
     Ok(DraftLayer { diff_id, descriptor })
 }
 
-struct Tee<'a> {
-    inner: &'a Inner,
-    caller: &'a Caller,
-    buffer: Vec<u8>,
+/// The whole layer behind `similar`, if it can be the base of a delta.
+fn hold_base(inner: &Inner, lease: &Lease, similar: Digest) -> Option<Digest> {
+    let base = inner.snapshots.base_of(&similar).unwrap_or(similar);
+    lease.hold(&base);
+    let is_whole = inner.snapshots.has_layer(&base) && inner.snapshots.base_of(&base).is_none();
+    (is_whole && inner.content.size(&base).ok()?? >= MIN_BASE_BYTES).then_some(base)
+}
+
+/// Unpacks a stored archive: as a delta over `base` if it can be one, and else whole.
+fn unpack_over(
+    inner: &Inner,
+    caller: &Caller,
+    layer: &Digest,
     size: u64,
-    sinks: Option<Sinks>,
+    base: &Digest,
+) -> Result<(), PullError> {
+    let open = |digest| move || inner.content.open_blob(digest).ok();
+    let parts = difference::find(&open(base), &open(layer), &inner.limits);
+    let mut unpacking = Unpacking::start(inner)?;
+    for part in parts.as_deref().unwrap_or(std::slice::from_ref(&(0..size))) {
+        let mut bytes = inner.content.open_blob_at(layer, part.start)?.take(difference::length(part));
+        match io::copy(&mut bytes, &mut unpacking.feed) {
+            // A process that has stopped reading says why at the end.
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
+            copied => copied.map_err(|error| failed(&error))?,
+        };
+    }
+    unpacking.finish(caller, layer, parts.map(|_| base))
 }
 
 /// Dropped in this order: the process has ended before its directory is removed.
-struct Sinks {
-    ingest: Box<dyn Ingest>,
+struct Unpacking {
     feed: Writeback,
     worker: Worker,
     incoming: IncomingLayer,
 }
 
-impl Sinks {
-    fn open(inner: &Inner) -> Result<Self, PullError> {
+impl Unpacking {
+    fn start(inner: &Inner) -> Result<Self, PullError> {
         let incoming = inner.snapshots.begin_layer()?;
         // The archive is not compressed, so its digest in the content store is its diff id.
         let job = Job { compression: Compression::None, algorithm: None, limits: inner.limits.clone() };
-        let ingest = inner.content.begin(Expected::default())?;
         let (worker, feed) =
             unpacker(inner).start(&job, incoming.directory()).map_err(|error| failed(&error))?;
-        Ok(Self { ingest, feed: incoming.with_writeback(feed), worker, incoming })
+        Ok(Self { feed: incoming.with_writeback(feed), worker, incoming })
+    }
+
+    fn finish(self, caller: &Caller, layer: &Digest, base: Option<&Digest>) -> Result<(), PullError> {
+        drop(self.feed);
+        let unpacked = self.worker.finish(self.incoming.directory(), caller);
+        unpacked.map_err(|fault| unpack_error(fault, layer, caller))?;
+        Ok(self.incoming.commit_over(layer, base)?)
     }
 }
 
+struct Tee<'a> {
+    inner: &'a Inner,
+    caller: &'a Caller,
+    base: Option<Digest>,
+    buffer: Vec<u8>,
+    size: u64,
+    sinks: Option<Sinks>,
+}
+
+struct Sinks {
+    ingest: Box<dyn Ingest>,
+    /// `None` with a base.
+    unpacking: Option<Unpacking>,
+}
+
 impl Tee<'_> {
+    fn open(&self) -> Result<Sinks, PullError> {
+        let unpacking = self.base.is_none().then(|| Unpacking::start(self.inner)).transpose()?;
+        Ok(Sinks { ingest: self.inner.content.begin(Expected::default())?, unpacking })
+    }
+
     fn drain(&mut self) -> Result<Sinks, PullError> {
-        let mut sinks = self.sinks.take().map_or_else(|| Sinks::open(self.inner), Ok)?;
-        // A process that has stopped reading says why at the end.
-        let _ = sinks.feed.write_all(&self.buffer);
+        let mut sinks = self.sinks.take().map_or_else(|| self.open(), Ok)?;
+        if let Some(unpacking) = &mut sinks.unpacking {
+            // A process that has stopped reading says why at the end.
+            let _ = unpacking.feed.write_all(&self.buffer);
+        }
         sinks.ingest.write(&self.buffer)?;
         self.buffer.clear();
         Ok(sinks)
@@ -87,11 +141,12 @@ impl Tee<'_> {
             }
         }
         let sinks = self.drain()?;
-        drop(sinks.feed);
         let digest = commit::finish(self.inner, sinks.ingest, lease)?;
-        let unpacked = sinks.worker.finish(sinks.incoming.directory(), self.caller);
-        unpacked.map_err(|fault| unpack_error(fault, &digest, self.caller))?;
-        sinks.incoming.commit(&digest)?;
+        if let Some(unpacking) = sinks.unpacking {
+            unpacking.finish(self.caller, &digest, None)?;
+        } else if let Some(base) = self.base.filter(|_| !self.inner.snapshots.has_layer(&digest)) {
+            unpack_over(self.inner, self.caller, &digest, self.size, &base)?;
+        }
         Ok(digest)
     }
 }

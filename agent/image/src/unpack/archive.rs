@@ -175,6 +175,11 @@ impl<R: BufRead> Archive<R> {
         Ok(())
     }
 
+    /// Its source, and how many more bytes of that belong to the current entry.
+    pub(crate) fn rest(&self) -> (&R, u64) {
+        (&self.source, self.remaining + self.padding)
+    }
+
     fn announce(&mut self, size: u64) {
         self.remaining = size;
         self.padding = size.next_multiple_of(BLOCK as u64) - size;

@@ -53,7 +53,11 @@ pub(super) async fn sync(
         match copy {
             None => Files::unpack(build.engine(), archive).await,
             Some(same) if changed.is_empty() && gone.is_empty() => Ok(same),
-            Some(Files { id, owner, digests, .. }) => {
+            Some(Files { id, owner, digests, copies, .. }) => {
+                if !gone.is_empty() || changed.len() > listing.len() / 4 {
+                    // The next layers are unlikely to be deltas, and whole ones are quicker to write without a base.
+                    copies.lock().clear();
+                }
                 owner
                     .amend(&id, gone.iter().cloned().map(String::into_bytes).collect(), Some(archive))
                     .await?;
@@ -61,7 +65,7 @@ pub(super) async fn sync(
                     changed.iter().map(|(_, stat)| stat.path.clone()).chain(gone).collect();
                 let tree = build.mount(std::slice::from_ref(&id)).await?;
                 let digests = tokio::task::spawn_blocking(move || digests.update(&tree, &modified)).await?;
-                Ok::<_, Error>(Files { digests, ..Files::new(id, owner) })
+                Ok::<_, Error>(Files { digests, copies, ..Files::new(id, owner) })
             }
         }
     };
