@@ -94,19 +94,32 @@ fn compare(own: &Side<'_>, peer: &Side<'_>) {
     own.edit();
     peer.edit();
     let (ours, theirs) = measure::turns(EDITS, || own.edit(), || peer.edit());
-    measure::print(&Row { what: format!("{} after an edit, {nodes}", own.name), ours, peer: peer.name, theirs });
+    measure::print(&Row {
+        what: format!("{} after an edit, {nodes}", own.name),
+        ours,
+        peer: peer.name,
+        theirs,
+    });
     let (ours, theirs) = measure::turns(FIRST_DEPLOYS, || own.first_deploy(), || peer.first_deploy());
-    measure::print(&Row { what: format!("{} from nothing, {nodes}", own.name), ours, peer: peer.name, theirs });
+    measure::print(&Row {
+        what: format!("{} from nothing, {nodes}", own.name),
+        ours,
+        peer: peer.name,
+        theirs,
+    });
 }
 
 fn copy_project(to: PathBuf) -> PathBuf {
-    programs::succeed(Command::new("cp").args(["-r", concat!(env!("CARGO_MANIFEST_DIR"), "/bench/app")]).arg(&to));
+    programs::succeed(
+        Command::new("cp").args(["-r", concat!(env!("CARGO_MANIFEST_DIR"), "/bench/app")]).arg(&to),
+    );
     to
 }
 
 fn roadstead<'a>(cluster: &Cluster<'_>, hosts: &'a [Host], dir: &Path) -> Side<'a> {
     cluster.run(&format!("node update --label-add web=true n{}", hosts.len() - 1));
-    let ctl = format!("env ROADSTEAD_CONFIG={}/config.json {}", cluster.root().display(), crate::ctl().display());
+    let ctl =
+        format!("env ROADSTEAD_CONFIG={}/config.json {}", cluster.root().display(), crate::ctl().display());
     Side {
         name: "ctl deploy",
         hosts,
@@ -139,7 +152,8 @@ fn swarm<'a>(engines: &[Docker<'_>], hosts: &'a [Host], dir: &Path, registry: &s
     let mut remove = vec![manager.line("stack rm app")];
     for engine in engines {
         remove.push(engine.line("volume rm --force app_data"));
-        remove.push(format!("test -z \"$({})\"", engine.line("network ls --quiet --filter name=app_default")));
+        remove
+            .push(format!("test -z \"$({})\"", engine.line("network ls --quiet --filter name=app_default")));
     }
     Side {
         name: "docker stack deploy",

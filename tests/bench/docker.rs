@@ -39,7 +39,9 @@ impl<'h> Docker<'h> {
 
     /// Starts a swarm on hosts of a LAN, whose first is the manager. They may use `registry` without TLS.
     pub(crate) fn start_swarm(hosts: &'h [Host], root: &Path, registry: &str) -> Vec<Self> {
-        let start = |host: &'h Host| Self::start_engine(host, &root.join(host.address()), &["--insecure-registry", registry]);
+        let start = |host: &'h Host| {
+            Self::start_engine(host, &root.join(host.address()), &["--insecure-registry", registry])
+        };
         let engines: Vec<Self> = hosts.iter().map(start).collect();
         let manager = hosts[0].address();
         engines[0].must(&["swarm", "init", "--advertise-addr", manager]);

@@ -4,7 +4,7 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `lists`, `layer` (or only its `hosts`), `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`, `deploy`, `wake`.
+//! `lists`, `layer` (or only its `hosts`), `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`, `deploy`, `wake`, `router`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod before;
@@ -56,9 +56,10 @@ const LIVES: usize = 400;
 type Part = fn(&Path);
 
 /// The parts that set up their own hosts and peers.
-const OWN_HOSTS: [(&str, Part); 8] = [
+const OWN_HOSTS: [(&str, Part); 9] = [
     ("deploy", deploy::print),
     ("wake", wake::print),
+    ("router", print_router),
     ("raft", quorum::print),
     ("volumes", volumes::print),
     ("burst", burst::print),
@@ -150,6 +151,12 @@ fn beside_docker(dir: &Path, is_wanted: impl Fn(&str) -> bool) {
     if is_wanted("layer") {
         net::print_layer(dir);
     }
+}
+
+/// Five rounds of four seconds.
+fn print_router(_: &Path) {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/bench/router");
+    println!("\n{}", itest::programs::succeed(std::process::Command::new(script).args(["4", "5"])));
 }
 
 fn rates(socket: &Path) {

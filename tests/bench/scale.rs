@@ -1,9 +1,11 @@
 //! A service from nothing to fifty tasks that run: `ctl service scale` beside
 //! `docker service scale`. Both wait to see that new tasks go on, ours for one second and
 //! Docker's for five, so the row of the commands as typed is followed by one without that:
-//! detached, and asked again and again until fifty containers run.
+//! detached, until the engine has announced fifty starts. Asking it again and again would take a core from it.
 
-use std::time::Duration;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
+use std::time::{Duration, UNIX_EPOCH};
 
 use itest::dev::Dev;
 use itest::registry::ADDRESS;
@@ -54,37 +56,43 @@ fn rows(dev: &Dev<'_>, docker: &Docker<'_>) -> Vec<Row> {
 
 fn scale_ours(dev: &Dev<'_>, detached: bool) -> Duration {
     let target = format!("web={TASKS}");
-    let taken = time(|| {
-        if detached {
-            dev.ctl(&["service", "scale", "--detach", &target]);
-            wait_for(TASKS, || dev.ctl(&["container", "ls", "--quiet"]));
-        } else {
-            dev.ctl(&["service", "scale", &target]);
-        }
-    });
+    let taken = match detached {
+        true => until_started(dev.command(&["system", "events"]), || {
+            dev.ctl(&["service", "scale", "--detach", &target])
+        }),
+        false => time(|| drop(dev.ctl(&["service", "scale", &target]))),
+    };
     dev.ctl(&["service", "scale", "web=0"]);
     taken
 }
 
 fn scale_docker(docker: &Docker<'_>, detached: bool) -> Duration {
     let target = format!("web={TASKS}");
-    let taken = time(|| {
-        if detached {
-            docker.must(&["service", "scale", "--detach", &target]);
-            wait_for(TASKS, || docker.must(&["ps", "--quiet"]));
-        } else {
-            docker.must(&["service", "scale", &target]);
-        }
-    });
+    let taken = match detached {
+        true => until_started(docker.command(&["events"]), || {
+            docker.must(&["service", "scale", "--detach", &target])
+        }),
+        false => time(|| drop(docker.must(&["service", "scale", &target]))),
+    };
     docker.must(&["service", "scale", "--detach", "web=0"]);
-    wait_for(0, || docker.must(&["ps", "--quiet"]));
+    wait::until("no container is left", LONG, || {
+        let left = docker.must(&["ps", "--all", "--quiet"]);
+        if left.is_empty() { Ok(()) } else { Err(left) }
+    });
     taken
 }
 
-/// Until so many containers run, of which `list` has a line each.
-fn wait_for(count: usize, list: impl Fn() -> String) {
-    wait::closely(&format!("{count} containers run"), LONG, || {
-        let running = list().lines().count();
-        if running == count { Ok(()) } else { Err(format!("{running} run")) }
+/// From the start of `scale` until the command `events` has printed the starts of all tasks.
+fn until_started(mut events: Command, scale: impl FnOnce() -> String) -> Duration {
+    let now = UNIX_EPOCH.elapsed().expect("it is after 1970");
+    events.args(["--filter=type=container", "--filter=event=start"]);
+    events.args([format!("--since={}", now.as_secs()), format!("--until={}", (now + LONG).as_secs())]);
+    let mut events = events.stdout(Stdio::piped()).spawn().expect("nsenter starts");
+    let lines = BufReader::new(events.stdout.take().expect("it is piped")).lines();
+    let taken = time(|| {
+        scale();
+        assert_eq!(lines.take(TASKS).count(), TASKS, "tasks that have started");
     });
+    events.kill().and_then(|()| events.wait()).expect("it is our child");
+    taken
 }

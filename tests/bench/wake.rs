@@ -48,7 +48,8 @@ fn wake(cluster: &Cluster<'_>, host: &Host) -> Duration {
 
 fn start_bare(host: &Host) -> Duration {
     let began = Instant::now();
-    let answered = page::watch(host, ([127, 0, 0, 1], 8000).into(), ANSWER.to_owned(), Duration::from_micros(200));
+    let answered =
+        page::watch(host, ([127, 0, 0, 1], 8000).into(), ANSWER.to_owned(), Duration::from_micros(200));
     let mut server = host.command("busybox").args(SERVER.split(' ')).spawn().expect("nsenter starts");
     let taken = answered.join().expect("it answers") - began;
     server.kill().and_then(|()| server.wait()).expect("it is our child");
