@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use agent_engine::Container;
+use agent_engine::network::sockets;
 use agent_node::error;
-use agent_supervisor::probe;
 use proto::v1::connect_port_request::Message as Up;
 use proto::v1::container_ports_server::ContainerPorts;
 use proto::{Reply, Responses, Streaming, v1};
@@ -42,7 +42,8 @@ impl ContainerPorts for Api {
         let pid = container.pid.ok_or_else(|| {
             Status::failed_precondition(format!("container {} is not running", container.name))
         })?;
-        let listeners = tokio::task::spawn_blocking(move || probe::listeners(pid)).await.unwrap_or_default();
+        let listeners =
+            tokio::task::spawn_blocking(move || sockets::listeners(pid)).await.unwrap_or_default();
         Ok(Response::new(v1::ListListenersResponse {
             addresses: listeners.iter().map(ToString::to_string).collect(),
         }))

@@ -57,6 +57,10 @@ pub(crate) async fn inspect(
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
     let container = engine.inspect(name.trim_start_matches('/'))?;
+    if engine.is_leaving(&container.id) {
+        // The client may have been told that it is removed.
+        return Err(agent_engine::EngineError::NoSuchContainer(name).into());
+    }
     let images = images::by_digest(&engine).await;
     let image = images.get(&container.image_digest).map(Arc::as_ref);
     let mut shown = detail::detail(&engine, &container, image);

@@ -277,7 +277,10 @@ async fn ended(
             Ok(event) => match event.kind {
                 ContainerEventKind::Exited(exit) => {
                     code = exit.code;
-                    if condition != Condition::Removed {
+                    // `docker run --rm` need not wait until the files are deleted, but for its volumes.
+                    let is_as_removed =
+                        container.config.mounts.is_empty() && engine.is_leaving(&container.id);
+                    if condition != Condition::Removed || is_as_removed {
                         return code;
                     }
                 }

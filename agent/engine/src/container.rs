@@ -58,6 +58,7 @@ pub(crate) mod shared_folder;
 mod sharing;
 mod source;
 pub(crate) mod spec;
+mod startup_checks;
 pub mod statistics;
 pub(crate) mod stop;
 pub mod top;

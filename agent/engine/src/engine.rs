@@ -210,6 +210,11 @@ impl Engine {
         to_its_end(async move { engine.duties.lifecycle.remove(&entry, force).await }).await
     }
 
+    /// Whether a container has exited and is removing itself. Its name and ports are free, and no list has it.
+    pub fn is_leaving(&self, container: &str) -> bool {
+        self.context.registry.resolve(container).is_ok_and(|entry| entry.live().is_leaving())
+    }
+
     /// One container, by id, name, task or unique prefix of the id.
     pub fn inspect(&self, container: &str) -> Result<Container, EngineError> {
         let entry = self.context.registry.resolve(container)?;

@@ -88,6 +88,11 @@ pub(crate) fn overlay_end(container: &str, network: &str) -> String {
     named(OVERLAY_PREFIX, container, network)
 }
 
+/// What an [`overlay_end`] with this index is called while it is parked.
+pub(crate) fn parked_end(index: u32) -> String {
+    format!("{OVERLAY_PREFIX}-old-{index:x}")
+}
+
 fn named(prefix: &str, container: &str, network: &str) -> String {
     let digest = hex::encode(Sha256::digest(format!("{container}/{network}").as_bytes()));
     prefix.chars().chain(digest.chars().take(13)).collect()

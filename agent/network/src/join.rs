@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use agent_runtime::process::UnmappedUsers;
+
 use super::addresses::Lease;
 use super::entry::Entry;
 use super::error::NetworkError;
@@ -56,10 +58,8 @@ impl Networks {
             held.push(usable);
         }
         let host = &self.inner.host;
-        let is_plain = |spec: &EndpointSpec| {
-            *spec == EndpointSpec { network: spec.network.clone(), ..EndpointSpec::default() }
-        };
-        let is_plain = matches!((wanted, &entries[..]), ([spec], [entry]) if is_plain(spec) && Some(&entry.id) == self.default_network().as_ref().map(|default| &default.id));
+        host.inner.parked.postpone();
+        let is_plain = self.is_plain(wanted);
         let mut is_wired = host.inner.pool.claim(container);
         if is_wired && (!is_plain || host.in_order(container).await.is_none()) {
             host.detach(container).await?;
@@ -83,6 +83,37 @@ impl Networks {
         }
         host.wire(container, wires).await?;
         Ok(interfaces)
+    }
+
+    /// Whether these are the default network alone, without any option: what the pool prepares.
+    pub fn is_plain(&self, wanted: &[EndpointSpec]) -> bool {
+        let [spec] = wanted else { return false };
+        let found = self.find(&spec.network).ok().zip(self.default_network());
+        found.is_some_and(|(found, default)| found.id == default.id)
+            && *spec == EndpointSpec { network: spec.network.clone(), ..EndpointSpec::default() }
+    }
+
+    /// For a container that is to have rights over its network, before [`Networks::plug`]: gives it a namespace that belongs
+    /// to new users, from the pool if that has one for it. The container joins these users.
+    ///
+    /// # Errors
+    /// What the kernel refused.
+    pub async fn own_namespace(
+        &self,
+        container: &str,
+        wanted: &[EndpointSpec],
+    ) -> Result<UnmappedUsers, NetworkError> {
+        let host = &self.inner.host;
+        if let Some(users) = host.inner.pool.take_users(container)
+            && self.is_plain(wanted)
+            && host.in_order(container).await.is_some()
+        {
+            return Ok(users);
+        }
+        // A pooled network that does not fit, or what an end that failed half-way has left.
+        host.inner.pool.claim(container);
+        self.unplug(container).await?;
+        host.make_owned_namespace(container).await
     }
 
     /// Checks whether a container could be on a network as it asks for, other containers aside.
@@ -311,6 +342,18 @@ impl Networks {
     pub async fn retire(&self, container: &str) -> Result<(), NetworkError> {
         let rest = self.rest(container);
         self.inner.host.retire_with(container, rest).await
+    }
+
+    /// As [`Networks::unplug`], but interfaces on overlay networks may only be switched off, and deleted when the host is idle.
+    ///
+    /// # Errors
+    /// As [`Networks::unplug`].
+    pub async fn park(&self, container: &str) -> Result<(), NetworkError> {
+        let interfaces = self.interfaces(container);
+        if interfaces.is_empty() || !interfaces.iter().all(Interface::is_routed) {
+            return self.unplug(container).await;
+        }
+        self.inner.host.park_with(container, self.rest(container)).await
     }
 
     /// Whether interfaces of stopped containers wait for their turn to be deleted.

@@ -10,6 +10,7 @@
 //! | `lease` | who has which address |
 //! | `home`, `name` | the bridge of the default network; what things are called |
 //! | `pool` | networks made before they are needed |
+//! | `parked` | networks of stopped tasks, until the host has time to delete them |
 //! | `reaper` | taking networks apart in batches |
 //! | `networks`, `entry`, `bridge`, `disposal` | the networks that people make, and their interfaces on the host |
 //! | `rules`, `options`, `range` | what may be asked for of them, and choosing free ranges |
@@ -17,6 +18,7 @@
 //! | `wiring` | making them, for all networks alike |
 //! | `dns` | names on these networks |
 //! | `publisher`, `port` | holding host ports, so that a conflict is found |
+//! | `sockets` | who listens in a container, and who is connected |
 //! | `relay` | published ports on `[::1]` |
 //! | `nft` | the packet filter table |
 //! | `watcher` | notices when somebody flushes it |
@@ -37,6 +39,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use agent_runtime::process::UnmappedUsers;
 use ipnet::Ipv6Net;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -45,6 +48,7 @@ use self::lease::Leases;
 use self::link::Links;
 use self::name::{check_bridge, check_id, host_end};
 use self::overlay::Overlay;
+use self::parked::Parked;
 use self::pool::Pool;
 use self::reaper::{Plug, Reaper};
 use self::watcher::Watcher;
@@ -72,12 +76,14 @@ mod link;
 pub mod loopback;
 mod macvlan;
 mod member;
+mod memory;
 mod name;
 mod netns;
 pub mod networks;
 mod nft;
 mod options;
 pub mod overlay;
+mod parked;
 mod pool;
 mod port;
 mod publisher;
@@ -86,6 +92,7 @@ mod reaper;
 mod relay;
 mod route_socket;
 mod rules;
+pub mod sockets;
 pub mod spec;
 mod subnet;
 mod sweep;
@@ -102,7 +109,7 @@ pub use endpoint::Endpoint;
 pub use error::NetworkError;
 pub use netns::SETTINGS;
 pub use nft::{BridgeRules, Inbound, OverlayRules, Sender, UnderlayRules, inbound};
-pub use pool::PoolConfig;
+pub use pool::{Owner, PoolConfig};
 pub use port::{HostPorts, Protocol, PublishedPort};
 pub use publisher::Publisher;
 pub use range::own_ipv6;
@@ -147,6 +154,7 @@ struct Inner {
     _watcher: Watcher,
     busy: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
     pool: Pool,
+    parked: Parked,
     overlay: Overlay,
     /// To ask the kernel what index the bridge's name has.
     probe: std::os::fd::OwnedFd,
@@ -172,6 +180,7 @@ impl Network {
         // The rules are in place before anything is forwarded.
         let mut publisher = Publisher::open(&config.bridge)?;
         publisher.listens = config.ports_listen || host_network::has_left();
+        publisher.keeps_unused_watch = config.pool.size > 0;
         let mut bridges = config.others.clone();
         bridges.insert(config.bridge.clone(), rules(&config));
         publisher.set_bridges(bridges)?;
@@ -200,12 +209,14 @@ impl Network {
             publisher,
             busy: Mutex::default(),
             pool: Pool::new(config.pool),
+            parked: Parked::default(),
             overlay: Overlay::default(),
             probe: pool::probe()?,
             config,
         };
         let inner = Arc::new(inner);
         tokio::spawn(pool::keep(Arc::downgrade(&inner)));
+        tokio::spawn(parked::delete_when_idle(Arc::downgrade(&inner)));
         Ok(Self { inner })
     }
 
@@ -242,13 +253,9 @@ impl Network {
         .await
     }
 
-    /// Has the container `id` live in a namespace that was made elsewhere, from the next time it is attached.
-    pub async fn keep_namespace(
-        &self,
-        id: &str,
-        namespace: std::os::fd::OwnedFd,
-    ) -> Result<(), NetworkError> {
-        netns::keep(&self.netns_path(id), namespace, self.inner.config.ipv6.is_some()).await
+    /// Makes the namespace of a container that is to have rights over its network, and returns the users who own it.
+    async fn make_owned_namespace(&self, id: &str) -> Result<UnmappedUsers, NetworkError> {
+        netns::make_with_users(self.netns_path(id), self.inner.config.ipv6.is_some()).await
     }
 
     /// Takes the container's namespace, interface and address away. When it returns the host's end is gone and the
@@ -300,8 +307,9 @@ impl Network {
         &self.inner.overlay
     }
 
-    /// Returns when all that was retired is gone.
+    /// Returns when all that was retired or parked is gone.
     pub async fn settle(&self) -> Result<(), NetworkError> {
+        while self.delete_parked().await? {}
         self.inner.reaper.flush().await
     }
 

@@ -26,6 +26,7 @@ use rustix::{
     thread::{LinkNameSpaceType, move_into_link_name_space},
 };
 
+use agent_runtime::process::{UnmappedUsers, network_of_users};
 use agent_runtime::rootless::{PING_GROUP_RANGE, is_rootless};
 
 use super::{
@@ -114,10 +115,16 @@ impl Netns {
     }
 }
 
-/// Keeps a namespace that somebody else made, as [`Netns::ensure`] does one of its own.
-pub(crate) async fn keep(path: &Path, namespace: OwnedFd, ipv6: bool) -> Result<(), NetworkError> {
-    let path = path.to_owned();
-    on_thread(move || make(&path, Some(namespace), ipv6).map(drop)).await
+/// Makes a namespace as [`Netns::ensure`] does, but one that belongs to a new user namespace, which it returns.
+pub(crate) async fn make_with_users(path: PathBuf, ipv6: bool) -> Result<UnmappedUsers, NetworkError> {
+    on_thread(move || {
+        let action = "create the user namespace of";
+        let made =
+            network_of_users().map_err(|source| NetworkError::File { action, path: path.clone(), source })?;
+        make(&path, Some(made.network), ipv6)?;
+        Ok(made.users)
+    })
+    .await
 }
 
 /// Removes the file and lets go of the namespace; it ends with the last process in it. Nothing there is fine.
@@ -205,7 +212,7 @@ fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, Networ
     kept
 }
 
-fn open(path: &Path) -> Result<File, NetworkError> {
+pub(super) fn open(path: &Path) -> Result<File, NetworkError> {
     File::open(path).map_err(|source| NetworkError::File { action: "open", path: path.to_owned(), source })
 }
 

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::time::{Duration, Instant};
 
 use agent_base::problems;
 use ipnet::IpNet;
@@ -33,6 +34,10 @@ pub struct Publisher {
     overlays: Vec<IpNet>,
     /// The table for bridges; there is none as long as nobody could send anything.
     watch: Option<Filter>,
+    /// Since when that table has watched nobody.
+    watch_unused_since: Option<Instant>,
+    /// It then stays until [`Publisher::remove_unused_watch`]: removing it takes as long as running a container.
+    pub(super) keeps_unused_watch: bool,
     name: String,
     /// Held ports listen.
     pub(super) listens: bool,
@@ -55,6 +60,8 @@ impl Publisher {
             bridges,
             overlays,
             watch: None,
+            watch_unused_since: None,
+            keeps_unused_watch: false,
             name,
             listens: false,
             is_blocked: false,
@@ -198,10 +205,17 @@ impl Publisher {
         if self.watch.is_none() {
             self.watch = Filter::open_watch(&self.name, !senders.is_empty())?;
         }
-        if senders.is_empty() {
-            return self.watch.take().map_or(Ok(()), |mut watch| watch.remove());
+        self.watch_unused_since = senders.is_empty().then(Instant::now);
+        if !self.keeps_unused_watch {
+            self.remove_unused_watch(Duration::ZERO)?;
         }
         self.watch.as_mut().map_or(Ok(()), |watch| watch.set_senders(senders))
+    }
+
+    /// Removes the table of anti-spoofing rules if it has watched nobody for this long.
+    pub(super) fn remove_unused_watch(&mut self, time: Duration) -> Result<(), NetworkError> {
+        let is_due = self.watch_unused_since.is_some_and(|since| since.elapsed() >= time);
+        self.watch.take_if(|_| is_due).map_or(Ok(()), |mut watch| watch.remove())
     }
 
     /// Bytes that the kernel was told since the agent started: what changes cost beside their time.

@@ -36,6 +36,7 @@ impl Network {
     /// What could not be removed; call it again.
     pub async fn remove_all(&self) -> Result<(), NetworkError> {
         self.close_pool().await;
+        self.settle().await?;
         self.sweep(&BTreeSet::new()).await?;
         let inner = &self.inner;
         let bridge = *inner.bridge.lock().await;

@@ -34,7 +34,7 @@ use crate::plan::step::HostStep;
 use crate::plan::{HostFacts, Namespaces, PlanError};
 use crate::seccomp::{FilterCache, ProfileError};
 
-pub use users::{UsersNetwork, network_of_users};
+pub use users::{UnmappedUsers, UsersNetwork, network_of_users};
 
 /// What the keeper prepares once and uses for every container.
 ///

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use agent_cluster_volumes::ClusterVolumes;
 use agent_distribution::fetch::Fetcher;
@@ -31,11 +31,7 @@ use tracing::warn;
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::{Failure, World};
-use super::{archive, file, generic, hook, probe, stack, writers};
-
-/// Until a task that is not wanted any more is told to end: the controller tells all nodes within 100 ms that it takes no
-/// new connections, and each of them changes its packet filter at once.
-const DRAIN: Duration = Duration::from_millis(400);
+use super::{archive, drain, file, generic, hook, probe, stack, writers};
 
 /// Characters in a container's host name.
 const MAX_HOSTNAME: usize = 63;
@@ -64,14 +60,6 @@ impl Containers {
         fabric: Fabric,
     ) -> Self {
         Self { engine, fetcher, publisher, neighbours, link, volumes, fabric }
-    }
-
-    /// Whether a task keeps running for [`DRAIN`]. If it stops for a move and no replica is left to take its connections,
-    /// that would only make the pause longer.
-    async fn needs_drain(&self, task_id: &str, container: &Container) -> bool {
-        let is_reached = container.state.is_alive() && !container.config.networks.is_empty();
-        let is_moving = self.volumes.is_leaving(&container.config.mounts);
-        is_reached && !(is_moving && self.fabric.is_last_replica(task_id).await)
     }
 
     fn find(&self, task_id: &str) -> Option<Arc<Container>> {
@@ -339,15 +327,17 @@ impl World for Containers {
         self.engine.has_teardown_backlog()
     }
 
-    async fn drain(&self, task_id: &str) {
-        let container = self.find(task_id);
-        if container.as_ref().is_some_and(|container| !container.config.ports.is_empty()) {
-            self.publisher.leave(task_id).await;
+    async fn drain(&self, task: &TaskAssignment) {
+        let Some(container) = self.find(&task.task_id) else { return };
+        if !container.config.ports.is_empty() {
+            self.publisher.leave(&task.task_id).await;
         }
-        if let Some(container) = &container
-            && self.needs_drain(task_id, container).await
-        {
-            tokio::time::sleep(DRAIN).await;
+        let Some(pid) = container.pid.filter(|_| !container.config.networks.is_empty()) else { return };
+        if !self.fabric.is_last_replica(&task.task_id).await {
+            drain::beside_others().await;
+        } else if !self.volumes.is_leaving(&container.config.mounts) {
+            // For a move, waiting would only make the pause longer.
+            drain::alone(pid, !task.route_ports.is_empty()).await;
         }
     }
 

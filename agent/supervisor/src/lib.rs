@@ -11,11 +11,12 @@
 mod admission;
 mod archive;
 pub mod container;
+mod drain;
 mod file;
 mod generic;
 mod hook;
 mod names;
-pub mod probe;
+mod probe;
 pub mod report;
 mod stack;
 pub mod supervisor;

@@ -1,18 +1,16 @@
 //! Finds out whether a task accepts connections on the ports that routes lead to, and where it listens instead.
 
-use std::io::{BufRead as _, BufReader};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use agent_base::now_ms;
 use agent_engine::Engine;
-use agent_task::ports::{self, Probe};
+use agent_engine::network::sockets::listeners;
+use agent_task::ports::Probe;
 use tokio::net::TcpStream;
 
 /// The container is on this host, so only a packet filter makes a connection take this long.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// The most listening sockets of one family that are looked at.
-const MAX_LISTENERS: usize = 1024;
 
 /// Tries these ports of a container at `address`. Routers send nothing to a task without one, so nothing waits for it.
 pub(crate) async fn probe(engine: &Engine, id: &str, address: Option<IpAddr>, ports: Vec<u32>) -> Probe {
@@ -27,7 +25,6 @@ pub(crate) async fn probe(engine: &Engine, id: &str, address: Option<IpAddr>, po
             .unwrap_or_default(),
         has_health_check: container.is_some_and(|container| container.health.is_some()),
         started_at_ms: container.and_then(|container| container.started_at_ms).unwrap_or_else(now_ms),
-        cpu_ms: engine.usage_now(id).await.map_or(0, |usage| usage.counted.cpu_ns / 1_000_000),
         ..Probe::default()
     };
     for port in ports {
@@ -36,6 +33,9 @@ pub(crate) async fn probe(engine: &Engine, id: &str, address: Option<IpAddr>, po
             None => true,
         };
         if is_open { probe.open.push(port) } else { probe.closed.push(port) }
+    }
+    if !probe.closed.is_empty() {
+        probe.cpu_ms = engine.usage_now(id).await.map_or(0, |usage| usage.counted.cpu_ns / 1_000_000);
     }
     probe
 }
@@ -49,12 +49,4 @@ async fn accepts(target: SocketAddr, listeners: &[SocketAddr]) -> bool {
     };
     listeners.iter().any(fits)
         || matches!(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(target)).await, Ok(Ok(_)))
-}
-
-/// The listening TCP sockets in the network namespace of a process.
-pub fn listeners(pid: i32) -> Vec<SocketAddr> {
-    let tables = ["tcp", "tcp6"].map(|table| std::fs::File::open(format!("/proc/{pid}/net/{table}")));
-    let read =
-        |file| ports::listeners(BufReader::new(file).lines().map_while(Result::ok).take(MAX_LISTENERS));
-    tables.into_iter().flatten().flat_map(read).collect()
 }

@@ -23,7 +23,7 @@ pub(crate) async fn perform<W: World>(
 ) -> Result<(), Failure> {
     if action == Action::Stop {
         // Boxed, so that queued work takes little memory.
-        Box::pin(world.drain(&task.task_id)).await;
+        Box::pin(world.drain(&task)).await;
         let hooks = task.options.as_ref().map_or(&[][..], |options| &options.pre_stop);
         if let Err(error) = Box::pin(world.run_hooks(&task.task_id, hooks)).await {
             warn!(task = task.task_id, error, "a pre_stop hook failed; stopping the task all the same");

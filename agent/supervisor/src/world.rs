@@ -84,7 +84,7 @@ pub trait World: Send + Sync + 'static {
     }
 
     /// Waits until no new connection is sent to the container.
-    fn drain(&self, _task_id: &str) -> impl Future<Output = ()> + Send {
+    fn drain(&self, _task: &TaskAssignment) -> impl Future<Output = ()> + Send {
         async {}
     }
 

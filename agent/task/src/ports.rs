@@ -31,7 +31,7 @@ pub struct Probe {
     pub has_health_check: bool,
     /// Milliseconds since 1970.
     pub started_at_ms: u64,
-    /// The processor time that it has used so far.
+    /// The processor time that it has used so far, if a port is closed.
     pub cpu_ms: u64,
 }
 
@@ -148,26 +148,8 @@ impl Watch {
     }
 }
 
-/// Reads the listening sockets from `/proc/PID/net/tcp` or `tcp6`, where they come before all others.
-pub fn listeners(lines: impl Iterator<Item = String>) -> Vec<SocketAddr> {
-    let socket = |line: String| {
-        let mut fields = line.split_ascii_whitespace();
-        let (address, port) = fields.nth(1)?.split_once(':')?;
-        fields.nth(1).filter(|state| *state == "0A")?;
-        // The kernel prints each 32 bits of the address as a number in the host's byte order.
-        let word = |at: usize| Some(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-        let bytes = (0..address.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.concat();
-        let ipv4 = <[u8; 4]>::try_from(bytes.as_slice()).map(std::net::IpAddr::from);
-        let address = ipv4.or_else(|_| <[u8; 16]>::try_from(bytes.as_slice()).map(Into::into)).ok()?;
-        Some(SocketAddr::new(address.to_canonical(), u16::from_str_radix(port, 16).ok()?))
-    };
-    lines.skip(1).map_while(socket).collect()
-}
-
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
 
     fn task(state: TaskState) -> TaskAssignment {
@@ -224,27 +206,5 @@ mod tests {
         let state = RoutePorts { open: vec![8080], ..RoutePorts::default() };
         assert_eq!(watch.ports(&task), Ports::Tried { state, problem: None });
         assert_eq!(watch.missing(&task), [0; 0]);
-    }
-
-    #[test]
-    fn listening_sockets_are_read_from_the_kernels_table() {
-        let loopback = u32::from_ne_bytes([127, 0, 0, 1]);
-        let table = format!(
-            "sl local_address rem_address st\n 0: {loopback:08X}:1F90 00000000:0000 0A\n 1: {:032}:0050 0:0000 0A\n \
-             2: {loopback:08X}:0051 00000000:0000 01",
-            0
-        );
-        let found: Vec<String> =
-            listeners(table.lines().map(str::to_owned)).iter().map(ToString::to_string).collect();
-        assert_eq!(found, ["127.0.0.1:8080", "[::]:80"]);
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::default() })]
-
-        #[test]
-        fn a_line_gives_at_most_one_socket(line in "0: [0-9A-Fé]{0,34}:[0-9A-F]{0,5} 0:0 0[A1]") {
-            prop_assert!(listeners([String::new(), line].into_iter()).len() <= 1);
-        }
     }
 }

@@ -99,7 +99,8 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
     let is_met = |dependency: &Dependency| {
         let name = dependency.service.as_str();
         let is_waiting = match verdicts.get(name) {
-            Some(Convergence::Waiting { .. }) => true,
+            // Tasks that are healthy and only watched for an early exit hold up the deploy's end, but no other service.
+            Some(Convergence::Waiting { until, .. }) => until.is_none(),
             Some(Convergence::Failed { .. }) => !is_undo,
             _ => false,
         };

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_base::pace;
-use controller_consensus::store::settled;
 use controller_core::rollout::step::{self, Deployer};
 use controller_core::{
     Clock, Command, Login, ServiceId, StackContent, StackService, StackStep, State, Timestamp,
@@ -20,6 +19,8 @@ use crate::Context;
 
 /// How often to look when nothing changes: services also converge and time out by the clock.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The shortest pause after a look. Changes during it share the next one.
+const MIN_PAUSE: Duration = Duration::from_millis(10);
 /// The longest pause after a look at large deploys.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Steps of different stacks that are proposed at a time.
@@ -49,10 +50,10 @@ pub(crate) async fn run(context: Context) {
             }
         }
         while proposals.next().await.is_some() {}
-        tokio::time::sleep(pace::pause(spent, Duration::ZERO, MAX_PAUSE)).await;
+        tokio::time::sleep(pace::pause(spent, MIN_PAUSE, MAX_PAUSE)).await;
         tokio::select! {
             _ = look.tick() => {}
-            changed = settled(&mut changes) => if changed.is_err() { return },
+            changed = changes.changed() => if changed.is_err() { return },
         }
     }
 }

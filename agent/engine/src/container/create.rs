@@ -24,7 +24,6 @@ use crate::blocking::blocking;
 use crate::host::Host;
 use crate::image::{Admitted, Hold, Image, Images, Platform, Reference};
 use crate::keeper::Keeper;
-use crate::network::Network;
 use crate::records::{Durability, MAX_VALUE};
 use crate::snapshot::Snapshots;
 use crate::{EngineConfig, EngineError};
@@ -43,7 +42,6 @@ pub(crate) struct Creator {
     keeper: Arc<Keeper>,
     images: Images,
     snapshots: Snapshots,
-    network: Network,
     registry: Arc<Registry>,
     announcer: Arc<Announcer>,
     ports: Arc<Ports>,
@@ -67,7 +65,6 @@ impl Creator {
             keeper: Arc::clone(&context.keeper),
             images: context.images.clone(),
             snapshots: context.snapshots.clone(),
-            network: context.network.clone(),
             registry: Arc::clone(&context.registry),
             announcer: Arc::clone(announcer),
             ports: Arc::clone(ports),
@@ -218,13 +215,7 @@ impl Creator {
         let given = signal::parse(&config.isolation.stop_signal);
         let stop_signal = given.or_else(|| signal::parse(&image.config.stop_signal)).unwrap_or(15);
         let env = spec::merge_environment(&[&image.config.env, &config.env]);
-        let is_plain = config.isolation.namespaces.network == NetworkMode::Bridge
-            && config.networks.is_empty()
-            && !config.owns_network();
-        let id = match is_plain.then(|| self.network.lend()).flatten() {
-            Some(id) => id,
-            None => agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?,
-        };
+        let id = self.networking.new_id(&config)?;
         let hostname = match config.hostname.as_str() {
             "" => shared_hostname.unwrap_or_else(|| short(&id)),
             given => given.to_owned(),
@@ -256,8 +247,7 @@ impl Creator {
     /// Who runs its program: as the caller says, or else the image.
     async fn identity(&self, config: &ContainerConfig, image: &Image) -> Result<user::Identity, EngineError> {
         let wanted_user = if config.user.is_empty() { &image.config.user } else { &config.user };
-        let layers: Vec<_> =
-            image.layers.iter().rev().map(|layer| self.snapshots.layer_path(layer)).collect();
+        let layers = self.snapshots.lower_dirs(&image.layers);
         let wanted = wanted_user.clone();
         let groups = config.isolation.groups.clone();
         blocking(move || {

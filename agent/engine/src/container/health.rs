@@ -91,11 +91,6 @@ impl Health {
     }
 }
 
-/// How long a task that has never been healthy waits for an extra check, `age` after its start.
-pub(crate) fn early_pause(age: Duration) -> Duration {
-    (age / 10).max(Duration::from_secs(1))
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -4,19 +4,17 @@ use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
-use agent_runtime::process;
-
+use super::ContainerConfig;
 use super::context::Context;
 use super::files::Named;
 use super::isolation::NetworkMode;
 use super::ports::Ports;
 use super::record::{Entry, Record};
 use super::registry::Registry;
-use crate::blocking::blocking;
 use crate::image::Images;
-use crate::network::Network;
 use crate::network::interface::{Interface, way_out};
 use crate::network::networks::Networks;
+use crate::network::{Network, Owner};
 use crate::{EngineConfig, EngineError};
 
 /// Containers that use the network of one that uses the network of one ...
@@ -81,6 +79,17 @@ impl Networking {
         })
     }
 
+    /// The ID for a new container: one whose network is ready in the pool, if that fits it.
+    pub(crate) fn new_id(&self, config: &ContainerConfig) -> Result<String, EngineError> {
+        let fits = config.isolation.namespaces.network == NetworkMode::Bridge
+            && (config.networks.is_empty() || self.networks.is_plain(&config.networks));
+        let owner = if config.owns_network() { Owner::Container } else { Owner::Host };
+        match fits.then(|| self.network.lend(owner)).flatten() {
+            Some(id) => Ok(id),
+            None => agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error)),
+        }
+    }
+
     /// Makes the users of a container that is to have rights over its network, and that network: it belongs to whoever
     /// makes it. The container joins both.
     pub(crate) async fn make_owned_network(&self, entry: &Entry) -> Result<Option<File>, EngineError> {
@@ -92,13 +101,10 @@ impl Networking {
         if !record.config.owns_network() {
             return Ok(None);
         }
-        let ids = record.ids();
-        let failed = |error| EngineError::file("make", "a network for the container's own users", error);
-        let made = blocking(move || process::network_of_users(&ids.runs()).map_err(failed)).await?;
-        // What an end that failed half-way has left.
-        self.networks.unplug(&record.id).await?;
-        self.network.keep_namespace(&record.id, made.network).await?;
-        Ok(Some(made.users.into()))
+        let users = self.networks.own_namespace(&record.id, &record.networks()).await?;
+        let failed =
+            |error| EngineError::file("write", "the ID maps of the container's user namespace", error);
+        Ok(Some(users.map(&record.ids().runs()).map_err(failed)?.into()))
     }
 
     /// Connects a container that is about to start, or that a new agent finds running.

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use agent_base::now_ms;
+use futures::future::OptionFuture;
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
 
@@ -12,9 +13,10 @@ use super::ContainerEventKind;
 use super::context::Context;
 use super::event::Announcer;
 use super::exec::{ExecConfig, Execs};
-use super::health::{Check, HealthResult, HealthStatus, MAX_OUTPUT, early_pause};
+use super::health::{Check, HealthResult, HealthStatus, MAX_OUTPUT};
 use super::record::Entry;
 use super::registry::Registry;
+use super::startup_checks::StartupChecks;
 use crate::records::Durability;
 use crate::state::ContainerState;
 use crate::{Attachment, EngineError};
@@ -48,15 +50,16 @@ impl Probes {
         Some(watch(Arc::downgrade(self), Arc::clone(entry), check?, live.record.life.started_at_ms))
     }
 
-    /// Answers whether the container is to be stopped. The failure of an extra check does not count.
-    async fn check_health(
-        self: &Arc<Self>,
-        entry: &Arc<Entry>,
+    /// Records the result of a check, and answers whether the container is to be stopped. One that does not count is only
+    /// added to the log.
+    async fn record(
+        &self,
+        entry: &Entry,
         check: &Check,
         age: Duration,
-        is_extra: bool,
+        result: HealthResult,
+        counts: bool,
     ) -> bool {
-        let result = self.probe(entry, check).await;
         if !matches!(entry.state(), ContainerState::Running) {
             // Its end is no failure of the check.
             return false;
@@ -64,7 +67,7 @@ impl Probes {
         let mut changed = None;
         let record = entry.change(|live| {
             let health = live.record.health.get_or_insert_default();
-            if is_extra && result.exit_code != 0 {
+            if !counts {
                 health.keep(result);
             } else if health.take(result, age, check) {
                 changed = Some(health.status);
@@ -167,21 +170,22 @@ async fn watch(probes: Weak<Probes>, entry: Arc<Entry>, check: Check, run: Optio
     let age = || Duration::from_millis(now_ms().saturating_sub(run.unwrap_or_default()));
     let is_healthy =
         || entry.live().record.health.as_ref().is_some_and(|health| health.status == HealthStatus::Healthy);
-    let mut is_early = entry.live().record.config.task.is_some();
+    let mut startup = StartupChecks::of(&entry.live().record);
     let mut last_regular = Instant::now();
     loop {
-        is_early &= !is_healthy();
+        startup.take_if(|_| is_healthy());
         let interval =
             entry.live().record.health.as_ref().map_or(check.interval, |one| one.pause(age(), &check));
         let until_regular = interval.saturating_sub(last_regular.elapsed());
-        let is_extra = is_early && early_pause(age()) < until_regular;
-        tokio::select! {
-            () = tokio::time::sleep(if is_extra { early_pause(age()) } else { until_regular }) => {}
+        let extra = OptionFuture::from(startup.as_mut().map(|startup| startup.due(age())));
+        let is_extra = tokio::select! {
+            () = tokio::time::sleep(until_regular) => false,
+            Some(()) = extra => true,
             ended = state.wait_for(|state| !state.is_alive()) => {
                 drop(ended);
                 return false;
             }
-        }
+        };
         if is_over(&entry) {
             return false;
         }
@@ -190,7 +194,13 @@ async fn watch(probes: Weak<Probes>, entry: Arc<Entry>, check: Check, run: Optio
             continue;
         }
         let Some(probes) = probes.upgrade() else { return false };
-        if probes.check_health(&entry, &check, age(), is_extra).await && !is_early {
+        let checked_at = age();
+        let result = probes.probe(&entry, &check).await;
+        let counts = match &mut startup {
+            Some(startup) if result.exit_code == 0 => startup.accepts_success().await,
+            _ => !is_extra,
+        };
+        if probes.record(&entry, &check, checked_at, result, counts).await && startup.is_none() {
             return true;
         }
         if !is_extra || is_healthy() {

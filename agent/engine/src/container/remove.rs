@@ -93,8 +93,10 @@ impl Teardown {
                 false
             }
         };
+        let is_task = entry.live().record.config.task.is_some();
         let detached = match lazily {
             true => self.networks.retire(&entry.id).await,
+            false if is_task => self.networks.park(&entry.id).await,
             false => self.networks.unplug(&entry.id).await,
         };
         if let Err(error) = detached {

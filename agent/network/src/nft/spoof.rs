@@ -96,6 +96,8 @@ impl Filter {
     pub(crate) fn open_watch(bridge: &str, make: bool) -> Result<Option<Self>, NetworkError> {
         let mut filter = Self::found(bridge, Sees::Bridge)?;
         if !make && filter.state == State::default() {
+            // An agent that was killed may have left it empty. A kernel that refuses has none.
+            let _ = filter.remove();
             return Ok(None);
         }
         filter

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr, process::Command, time::Duration};
 
+use agent_network::Owner;
 use agent_network::{Network, NetworkConfig};
 
 use crate::{
@@ -18,7 +19,7 @@ fn config(lab: &Lab) -> NetworkConfig {
 /// Opens it and asks, until so many are in stock.
 async fn stocked(lab: &Lab) -> Network {
     let network = Network::open(config(lab)).await.unwrap();
-    assert_eq!(network.lend(), None, "nothing is made before somebody asks");
+    assert_eq!(network.lend(Owner::Host), None, "nothing is made before somebody asks");
     for _ in 0..12_000 {
         if lab.namespaces().len() == SIZE && lab.links().len() == 2 + SIZE {
             return network;
@@ -32,7 +33,7 @@ async fn stocked(lab: &Lab) -> Network {
 fn a_network_in_stock_is_like_one_made_on_demand() {
     on_fresh_host(|lab| async move {
         let network = stocked(&lab).await;
-        let lent = network.lend().expect("one in stock");
+        let lent = network.lend(Owner::Host).expect("one in stock");
         let pooled = network.attach(&lent).await.unwrap();
         let made = network.attach(&id(1)).await.unwrap();
         assert_ne!(pooled.address, made.address);
@@ -52,8 +53,8 @@ fn a_network_in_stock_is_like_one_made_on_demand() {
 fn closing_gives_back_what_nobody_took_and_keeps_what_somebody_did() {
     on_fresh_host(|lab| async move {
         let network = stocked(&lab).await;
-        let taken = network.lend().unwrap();
-        let lent = network.lend().unwrap();
+        let taken = network.lend(Owner::Host).unwrap();
+        let lent = network.lend(Owner::Host).unwrap();
         network.attach(&taken).await.unwrap();
         network.close_pool().await;
         assert_eq!(lab.namespaces(), std::slice::from_ref(&taken));
@@ -69,7 +70,7 @@ fn closing_gives_back_what_nobody_took_and_keeps_what_somebody_did() {
 fn what_a_dead_agent_had_in_stock_is_swept() {
     on_fresh_host(|lab| async move {
         let network = stocked(&lab).await;
-        let taken = network.lend().unwrap();
+        let taken = network.lend(Owner::Host).unwrap();
         network.attach(&taken).await.unwrap();
         drop(network);
         let next = Network::open(lab.config()).await.unwrap();
@@ -84,7 +85,7 @@ fn what_a_dead_agent_had_in_stock_is_swept() {
 fn a_network_in_stock_whose_bridge_was_deleted_is_made_again() {
     on_fresh_host(|lab| async move {
         let network = stocked(&lab).await;
-        let lent = network.lend().unwrap();
+        let lent = network.lend(Owner::Host).unwrap();
         let deleted = Command::new("ip").args(["link", "delete", BRIDGE]).status().unwrap();
         assert!(deleted.success());
         let endpoint = network.attach(&lent).await.unwrap();
@@ -102,7 +103,7 @@ fn the_last_addresses_are_not_put_into_stock() {
         let small = NetworkConfig { subnet: "10.99.0.0/29".parse().unwrap(), ..config(&lab) };
         let network = Network::open(small).await.unwrap();
         for _ in 0..20 {
-            assert_eq!(network.lend(), None);
+            assert_eq!(network.lend(Owner::Host), None);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let room = 8 - 3;

@@ -2,6 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
+use agent_network::Owner;
 use agent_network::{Endpoint, Network, NetworkConfig};
 
 use crate::lab::{LAN_PEER, id, on_fresh_host, pool};
@@ -32,7 +33,7 @@ fn packets_are_no_larger_than_the_way_out_takes() {
             // In stock are some of the size before, for a moment.
             let mut last = 0;
             for _ in 0..2400 {
-                let lent = network.lend();
+                let lent = network.lend(Owner::Host);
                 let container = lent.clone().unwrap_or_else(|| id(10));
                 last = mtu(&network.attach(&container).await.unwrap());
                 network.detach(&container).await.unwrap();

@@ -18,16 +18,43 @@ use crate::sys::task::flag;
 #[derive(Debug)]
 pub struct UsersNetwork {
     /// Users and groups.
-    pub users: OwnedFd,
+    pub users: UnmappedUsers,
     /// A network of theirs, with nothing but a loopback interface.
     pub network: OwnedFd,
 }
 
-/// Makes users and groups with these runs of ids (the first one inside, the host's for it, how many), and a network of theirs:
-/// the kernel gives rights over a network to the users among whom it was made.
-pub fn network_of_users(runs: &[[u32; 3]]) -> io::Result<UsersNetwork> {
-    let runs: Vec<IdMap> =
-        runs.iter().map(|&[container, host, size]| IdMap { container, host, size }).collect();
+/// A user namespace that has no ids yet, so it can be made before its container is known.
+#[derive(Debug)]
+pub struct UnmappedUsers {
+    namespace: OwnedFd,
+    uid_map: OwnedFd,
+    gid_map: OwnedFd,
+}
+
+impl UnmappedUsers {
+    /// Gives it these runs of ids (the first one inside, the host's for it, how many), and returns the namespace.
+    pub fn map(self, runs: &[[u32; 3]]) -> io::Result<OwnedFd> {
+        let runs: Vec<IdMap> =
+            runs.iter().map(|&[container, host, size]| IdMap { container, host, size }).collect();
+        self.write(&runs, &runs)
+    }
+
+    /// That of a process. The files of its maps stay usable when the process is gone.
+    fn of(pid: i32, namespace: OwnedFd) -> io::Result<Self> {
+        let uid_map = open(pid, "uid_map", OFlags::WRONLY)?;
+        Ok(Self { namespace, uid_map, gid_map: open(pid, "gid_map", OFlags::WRONLY)? })
+    }
+
+    fn write(self, uids: &[IdMap], gids: &[IdMap]) -> io::Result<OwnedFd> {
+        // One write each, or the kernel refuses the rest.
+        rustix::io::write(&self.uid_map, map_text(uids).as_bytes())?;
+        rustix::io::write(&self.gid_map, map_text(gids).as_bytes())?;
+        Ok(self.namespace)
+    }
+}
+
+/// Makes users and groups, and a network of theirs: the kernel gives rights over a network to the users among whom it was made.
+pub fn network_of_users() -> io::Result<UsersNetwork> {
     let mut opened = None;
     let (pid, _child) = vfork(libc::CLONE_NEWUSER | libc::CLONE_NEWNET, &mut || {
         let open = |path: &CStr| rustix::fs::open(path, OFlags::CLOEXEC, Mode::empty());
@@ -35,8 +62,7 @@ pub fn network_of_users(runs: &[[u32; 3]]) -> io::Result<UsersNetwork> {
     })?;
     let [users, network] = opened.ok_or(io::ErrorKind::Interrupted)?;
     // A process keeps its user namespace until it is reaped.
-    write_maps(pid, &runs, &runs)?;
-    Ok(UsersNetwork { users: users?, network: network? })
+    Ok(UsersNetwork { users: UnmappedUsers::of(pid, users?)?, network: network? })
 }
 
 /// Runs `work`, which may make system calls and nothing else, in a child with new namespaces, and returns when that has
@@ -72,8 +98,7 @@ fn vfork(namespaces: libc::c_int, mut work: &mut dyn FnMut()) -> io::Result<(i32
 /// A new user namespace with these maps.
 pub(crate) fn with_maps(maps: &IdMaps) -> io::Result<OwnedFd> {
     let (pid, _child) = idle_child(flag(libc::CLONE_NEWUSER), || {})?;
-    write_maps(pid, &maps.uids, &maps.gids)?;
-    open(pid, "ns/user", OFlags::RDONLY)
+    UnmappedUsers::of(pid, open(pid, "ns/user", OFlags::RDONLY)?)?.write(&maps.uids, &maps.gids)
 }
 
 /// The maps of the user namespace at `path`. The kernel only tells them of a process that is in it.
@@ -123,14 +148,6 @@ fn idle_child(namespaces: u64, first: impl FnOnce()) -> io::Result<(i32, Unfinis
 
 fn open(pid: i32, name: &str, flags: OFlags) -> io::Result<OwnedFd> {
     Ok(openat(CWD, format!("/proc/{pid}/{name}"), flags | OFlags::CLOEXEC, Mode::empty())?)
-}
-
-fn write_maps(pid: i32, uids: &[IdMap], gids: &[IdMap]) -> io::Result<()> {
-    for (file, runs) in [("uid_map", uids), ("gid_map", gids)] {
-        // One write, or the kernel refuses the rest.
-        rustix::io::write(&open(pid, file, OFlags::WRONLY)?, map_text(runs).as_bytes())?;
-    }
-    Ok(())
 }
 
 fn wait_to_be_killed() -> ! {

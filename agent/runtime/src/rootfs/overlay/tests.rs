@@ -91,7 +91,7 @@ fn any_number_of_layers_shows_the_files_of_all() {
 
 #[test]
 fn layers_are_seen_with_a_containers_ids_both_ways() {
-    let users = network_of_users(&[[0, 100_000, 65_536]]).unwrap().users;
+    let users = network_of_users().unwrap().users.map(&[[0, 100_000, 65_536]]).unwrap();
     let stack = Stack { users: Some(users), ..Stack::new(3) };
     for (naming, is_writable) in BOTH.into_iter().flat_map(|way| [(way, true), (way, false)]) {
         let root = stack.open(&stack.lower, is_writable, naming);
