@@ -156,7 +156,9 @@ fn beside_docker(dir: &Path, is_wanted: impl Fn(&str) -> bool) {
 /// Five rounds of four seconds.
 fn print_router(_: &Path) {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/bench/router");
-    println!("\n{}", itest::programs::succeed(std::process::Command::new(script).args(["4", "5"])));
+    println!();
+    let status = std::process::Command::new(script).args(["4", "5"]).status();
+    assert!(status.is_ok_and(|status| status.success()), "{script} has failed");
 }
 
 fn rates(socket: &Path) {

@@ -58,6 +58,7 @@ fn start_cluster<'h>(hosts: &'h [Host], root: &Path, power_cuts: PowerCuts) -> C
     let cluster = Cluster::builder(nodes, root)
         .controllers(controller)
         .agent_flags(&["--plugin-dir", &root.join("plugins").to_string_lossy()])
+        .network_pool()
         .power_cuts(power_cuts)
         .start();
     let archive = root.join("busybox.tar.gz");

@@ -5,6 +5,7 @@ mod folders;
 mod names;
 mod one_host;
 mod ports;
+mod waits;
 
 use itest::{programs, wait};
 

@@ -1,6 +1,7 @@
 //! Images as users have them on one host: names, archives, what is removed and what that frees. Archives are made
 //! here and by the tools of others ([`peers`]); no registry is involved.
 
+mod deltas;
 mod garbage;
 mod peers;
 mod resume;
@@ -54,7 +55,7 @@ pub(crate) fn contents(root: &Path) -> BTreeSet<String> {
         entries.map(|entry| entry.path().display().to_string()).collect::<Vec<_>>()
     };
     let blobs = ["content/blobs/sha256", "content/ingest", "content/partial"];
-    let layers = ["snapshots/layers", "snapshots/incoming"];
+    let layers = ["snapshots/layers", "snapshots/deltas", "snapshots/incoming"];
     blobs.iter().chain(&layers).flat_map(|folder| list(folder)).chain(list("snapshots/trash")).collect()
 }
 

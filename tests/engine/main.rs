@@ -21,6 +21,7 @@ mod info;
 mod life;
 mod logs;
 mod networks;
+mod prepared;
 mod restart;
 mod rootless;
 mod shutdown;

@@ -114,3 +114,21 @@ async fn a_missing_layer_and_a_bad_id_are_errors_that_create_nothing() {
     }
     assert!(snapshots.list().await.unwrap().is_empty());
 }
+
+#[test]
+fn a_delta_has_the_size_of_the_whole_and_is_dropped_if_an_older_agent_removes_its_base() {
+    let (dir, snapshots) = fixture();
+    let base = commit(&snapshots, "the base");
+    let layer = Digest::of(b"delta");
+    let incoming = snapshots.begin_layer().unwrap();
+    fs::write(incoming.path().join("name"), "new").unwrap();
+    fs::write(incoming.path().join("added"), "12").unwrap();
+    incoming.commit_over(&layer, Some(&base)).unwrap();
+    assert_eq!(commit(&snapshots, "delta"), layer);
+    snapshots.delete_layer(&base).unwrap();
+    assert_eq!(snapshots.layers().unwrap(), [layer.clone(), base.clone()]);
+    assert_eq!(snapshots.layer_size(&layer).unwrap(), 5);
+
+    fs::remove_dir_all(snapshots.layer_path(&base)).unwrap();
+    assert_eq!(Snapshots::open(dir.path()).unwrap().layers().unwrap(), []);
+}

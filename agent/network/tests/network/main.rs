@@ -12,6 +12,7 @@ mod overlay;
 mod pool;
 mod publish;
 mod sctp;
+mod sockets;
 mod tunnel;
 mod uplink;
 mod wire;

@@ -2,8 +2,7 @@
 
 use std::{collections::BTreeSet, net::Ipv4Addr, process::Command, time::Duration};
 
-use agent_network::Owner;
-use agent_network::{Network, NetworkConfig};
+use agent_network::{Network, NetworkConfig, Owner};
 
 use crate::{
     lab::{BRIDGE, Lab, id, inside, on_fresh_host, pool},

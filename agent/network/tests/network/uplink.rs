@@ -2,8 +2,7 @@
 
 use std::{process::Command, time::Duration};
 
-use agent_network::Owner;
-use agent_network::{Endpoint, Network, NetworkConfig};
+use agent_network::{Endpoint, Network, NetworkConfig, Owner};
 
 use crate::lab::{LAN_PEER, id, on_fresh_host, pool};
 

@@ -82,6 +82,20 @@ fn services_come_once_those_that_they_depend_on_run() {
 }
 
 #[test]
+fn a_dependency_is_met_in_the_moment_in_which_it_runs() {
+    let mut cluster = Cluster::new(1);
+    let db = service("db", &[]);
+    let commands = vec![create(&mut cluster, &db)];
+    cluster.must(&change(&cluster, begin(vec![db, service("web", &["db"])]), Vec::new()));
+    let advance = StackStep::Advance { applied: vec!["db".into()], skipped: BTreeMap::new() };
+    cluster.must(&change(&cluster, advance, commands));
+    cluster.settle();
+    let running_since = cluster.state.tasks().find_map(|task| task.running_since).unwrap();
+    let next = rollout::next(&cluster.state, cluster.state.stack("app").unwrap(), running_since);
+    assert!(matches!(&next, Some(Next::Apply(due)) if due[0].spec.name == "web"), "{next:?}");
+}
+
+#[test]
 fn the_progress_of_a_large_deploy_names_only_some_services() {
     let mut cluster = Cluster::new(1);
     let services: Vec<_> = (0..100).map(|number| service(&format!("s{number}"), &[])).collect();
