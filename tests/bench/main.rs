@@ -139,7 +139,8 @@ fn beside_docker(dir: &Path, is_wanted: impl Fn(&str) -> bool) {
         images::print(dir, &ours, &theirs, &docker, &podman);
     }
     if is_wanted("scale") {
-        let dev = Dev::start(&ours, &dir.join("dev"), &[]);
+        let pool = [("ROADSTEAD_NETWORK_POOL", NETWORK_POOL[1].to_owned())];
+        let dev = Dev::start_with(&ours, &dir.join("dev"), &[], &pool);
         scale::print(&dev, &docker);
     }
     if is_wanted("net") {
