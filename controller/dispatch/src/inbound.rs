@@ -7,19 +7,18 @@ use std::time::Duration;
 use controller_api::convert;
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
+use controller_base::pace::RateLimit;
 use controller_core::{Command, NodeDescription, NodeId, State, TaskStatus};
 use controller_overlay::node_health::Observation;
 use parking_lot::Mutex;
 use proto::v1::session_request::Message as Up;
 use proto::{Streaming, v1};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use crate::Context;
 
-/// The shortest time between two messages of one agent: it batches reports for
-/// 50 ms anyway, so an agent in order never waits.
+/// The shortest average time between two messages of one agent.
 const PACE: Duration = Duration::from_millis(10);
 
 pub(crate) async fn run(
@@ -29,8 +28,8 @@ pub(crate) async fn run(
     observation: &Mutex<Observation>,
 ) -> Result<(), Status> {
     let mut clock_write = JoinSet::new();
+    let mut limit = RateLimit::default();
     while let Some(request) = requests.message().await? {
-        let next = Instant::now() + PACE;
         match request.message {
             Some(Up::Heartbeat(v1::Heartbeat { clock_ms, challenge_ids })) => {
                 context.challenges.set(node, &challenge_ids);
@@ -58,7 +57,7 @@ pub(crate) async fn run(
             }
             None => return Err(ApiError::Protocol("a message of a session must not be empty").into()),
         }
-        sleep_until(next).await;
+        limit.pause(PACE).await;
     }
     Ok(())
 }

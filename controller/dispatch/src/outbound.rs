@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use controller_api::convert;
 use controller_api::error::ApiError;
-use controller_base::pace;
+use controller_base::pace::{self, RateLimit};
 use controller_ca::{Ca, file_value, wanted_roots};
 use controller_core::assign::{AssignmentDiff, SentTasks};
 use controller_core::image::peers::image_peers;
@@ -53,6 +53,7 @@ pub(crate) async fn run(
         routing: LastSent::default(),
         volumes: controller_volumes::dispatch::LastSent::default(),
     };
+    let mut limit = RateLimit::default();
     loop {
         // Room first: what is sent is what holds when the agent can take it.
         let Ok(place) = sender.reserve().await else { return Ok(()) };
@@ -74,7 +75,7 @@ pub(crate) async fn run(
             place.send(Ok(Box::new(Down::Assignments(message))));
         }
         drop(turn);
-        tokio::time::sleep(pace::pause(began.elapsed(), MIN_PAUSE, MAX_PAUSE)).await;
+        limit.pause(pace::pause(began.elapsed(), MIN_PAUSE, MAX_PAUSE)).await;
         tokio::select! {
             changed = changes.changed() => changed.map_err(|_| ApiError::ShuttingDown)?,
             () = sender.closed() => return Ok(()),
