@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use controller_core::{
-    Command, Desired, Input, NodeStatus, TaskState, Timestamp, UpdateState, assign::assignments,
+    Command, Desired, Input, NodeStatus, TaskState, Timestamp, UpdateState,
+    assign::{SentTasks, assignments},
     reconcile::reaper,
 };
 
@@ -305,14 +306,16 @@ fn what_an_agent_said_itself_is_not_sent_back_to_it() {
     cluster.create(spec("web", 2, 0));
     cluster.input(Input::Tick);
     let node = cluster.node("n1").id;
-    let mut before = assignments(&cluster.state, &node);
+    let before = assignments(&cluster.state, &node);
+    let mut sent = SentTasks::default();
+    sent.advance(&cluster.state, &node);
     cluster.settle();
     let after = assignments(&cluster.state, &node);
     assert_ne!(before, after);
-    assert!(before.advance(&cluster.state, &node).is_empty());
+    assert!(sent.advance(&cluster.state, &node).is_empty());
     cluster.update("web", |spec| spec.replicas = 1);
     cluster.settle();
-    let change = before.advance(&cluster.state, &node);
+    let change = sent.advance(&cluster.state, &node);
     assert_eq!((change.update.len(), change.remove.len()), (0, 1));
 }
 
