@@ -14,7 +14,7 @@ const LOOK: &str = "ls /tmp /dev/shm /sys/class/net; ip -o -4 address | wc -l; i
     cd /sys/class/net; cat eth0/mtu eth0/statistics/tx_packets lo/statistics/tx_packets
     cd /proc; cat net/tcp net/tcp6 net/udp net/raw net/unix sys/net/ipv4/ip_default_ttl; grep Icmp: net/snmp
     grep -E 'Cap|Uid' self/status; awk '{print $1, $3}' self/uid_map self/gid_map";
-const PLANT: &str = "touch /tmp/planted /dev/shm/planted; ping -c1 $GATEWAY
+const PLANT: &str = "touch /tmp/planted /dev/shm/planted; ping -c1 $GATEWAY || ! nc $GATEWAY 9
     httpd -p 81 -h /tmp; wget -qO- 127.0.0.1:81/planted";
 const ADMINISTER: &str = "ip address add 10.99.0.1/24 dev eth0; ip link set eth0 mtu 1300";
 

@@ -16,7 +16,8 @@ use crate::{SOON, scratch};
 /// Ceilings for one life, on a host with ten hierarchies of cgroups (version 2 alone is one): of the keeper with the
 /// child up to its program, and with the agent.
 const KEEPER: u64 = 450;
-const ALL: u64 = 780;
+/// For each network that the pool prepares, the agent also reads how much memory is available.
+const ALL: u64 = 800;
 /// Calls that wait for the disk.
 const SYNCS: [&str; 3] = ["fsync", "fdatasync", "syncfs"];
 /// Lives under strace.

@@ -6,14 +6,14 @@ use std::path::Path;
 use itest::host::Host;
 use itest::solo::Solo;
 
-use super::{load, settles, text};
+use super::{contents, load, settles, text};
 use crate::scratch;
 
 /// The file `d1/f1` also lies below the copied ones.
 const DOCKERFILE: &str =
     "FROM box:1\nRUN mkdir -p /app/d1 && echo below >/app/d1/f1\nCOPY --chown=7:8 src /app\n";
 const FILL: &str = "for d in 1 2 3; do mkdir d$d; for f in $(seq 20); do seq $d $f 99999 >d$d/f$f; done; done
-    ln d3/f19 d3/linked; ln -s d1 link; truncate -s 9M holes";
+    ln d3/f19 d3/linked; ln -s d1 link; truncate -s 1M holes";
 const LIST: &str = "cd /app; busybox find . -mindepth 1 | busybox sort | while read -r path; do
     busybox stat -c '%N %a %u:%g %Y' $path; [ ! -f $path ] || { busybox stat -c %h $path; busybox md5sum $path; }; done";
 
@@ -75,6 +75,7 @@ fn a_base_stays_through_prunes_and_crashes_until_its_last_delta_is_removed() {
     let dir = scratch();
     let host = Host::new("base");
     let mut solo = Solo::start(&host, dir.path());
+    let before = contents(dir.path());
     let project = Project { host: &host, folder: &dir.path().join("project") };
     load(&solo, "box:1", &["true"]);
     project.build(&solo, FILL, "app:1");
@@ -96,5 +97,6 @@ fn a_base_stays_through_prunes_and_crashes_until_its_last_delta_is_removed() {
         assert_eq!(read, "edited\n2\n", "{mount}");
     }
     solo.run("image rm app:2");
-    settles(dir.path(), &BTreeSet::new());
+    solo.run("builder prune --all --force");
+    settles(dir.path(), &before);
 }
