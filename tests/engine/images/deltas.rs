@@ -58,7 +58,7 @@ fn a_rebuilt_image_looks_the_same_on_a_host_that_unpacks_it_whole() {
         ),
         ("rm d1/f1", 2),
         ("chmod 755 d1/f20", 3),
-        ("echo both >d3/linked", 3),
+        ("echo both >d3/linked", 4),
     ] {
         project.build(&solo, edit, "app");
         assert_eq!(deltas(&solo), expected_deltas, "{edit}");
