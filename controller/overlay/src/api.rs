@@ -1,6 +1,8 @@
 //! Networks of the cluster. A range that is not named is chosen here, from the pool that this controller was given, and
 //! becomes part of what is proposed.
 
+use std::time::Duration;
+
 use controller_api::error::ApiError;
 use controller_api::{convert, find};
 use controller_base::caller::Caller;
@@ -13,6 +15,8 @@ use crate::Context;
 
 /// How often a range is chosen anew because somebody else got it first.
 const ATTEMPTS: usize = 5;
+/// How long a removal waits for containers to leave the network. Nodes report those that were removed a second later.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Handles `Control/CreateNetwork`.
 pub async fn create(
@@ -73,6 +77,11 @@ pub async fn remove(
     let id = *id;
     let command =
         if spec.is_ingress() { Command::RemoveIngress { id } } else { Command::RemoveNetwork { id } };
+    let mut changes = context.store.changes();
+    let has_containers = || context.store.state().containers_on_network(&id).next().is_some();
+    let until_left = async { while has_containers() && changes.changed().await.is_ok() {} };
+    // The refusal names those that stay.
+    let _ = tokio::time::timeout(LEAVE_TIMEOUT, until_left).await;
     context.store.propose_as(caller, command).await?;
     Ok(v1::RemoveNetworkResponse {})
 }

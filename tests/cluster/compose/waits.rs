@@ -51,3 +51,13 @@ fn the_interfaces_of_replaced_tasks_are_switched_off_and_deleted_later_also_afte
         }
     });
 }
+
+#[test]
+fn a_network_can_be_removed_right_after_its_last_container() {
+    on_nodes(1, |app| {
+        app.ctl("network create --driver overlay --attachable brief");
+        app.ctl("container run --detach --node n0 --name last --network brief roadstead/hello");
+        app.ctl("container rm --force --node n0 last");
+        app.ctl("network rm brief");
+    });
+}
