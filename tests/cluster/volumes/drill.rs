@@ -95,6 +95,7 @@ fn no_command_loses_data() {
             drill.take(step);
         }
         drill.settle();
+        drill.expect_no_parked_interfaces();
     });
 }
 

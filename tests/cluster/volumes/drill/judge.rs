@@ -65,6 +65,16 @@ impl Drill<'_, '_> {
         self.is_settled = true;
     }
 
+    /// However their tasks ended, an idle node deletes their interfaces.
+    pub(super) fn expect_no_parked_interfaces(&self) {
+        for node in &self.app.cluster.nodes {
+            wait::until("the interfaces of stopped tasks are deleted", TIMEOUT, || {
+                let parked = node.host.sh("ip -brief link | grep rv-old- || true");
+                if parked.is_empty() { Ok(()) } else { Err(format!("{}: {parked}", node.name)) }
+            });
+        }
+    }
+
     /// Fails until the cluster is healthy and at rest.
     fn follow_advice(&mut self, advised: &mut BTreeMap<String, Instant>) -> Result<(), String> {
         let mut findings = self.findings()?;
