@@ -11,9 +11,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   podSelector:
     matchLabels:
@@ -50,9 +50,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   maxUnavailable: 1
   selector:
@@ -74,9 +74,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 data:
   config.json: |
     {
@@ -114,9 +114,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     example.com/internal: "true"
     helm.sh/resource-policy: keep
@@ -145,9 +145,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -172,9 +172,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: agent
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   # An agent's containers stop with its pod and are rescheduled, so update one node at a time.
   updateStrategy:
@@ -311,9 +311,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   replicas: 5
   serviceName: fleet-peers
@@ -495,9 +495,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: backup
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   activeDeadlineSeconds: 1800
   backoffLimit: 8
@@ -632,9 +632,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: backup
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   schedule: "@hourly"
   concurrencyPolicy: Forbid
@@ -774,9 +774,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: test
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded

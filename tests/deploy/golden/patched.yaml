@@ -11,9 +11,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   podSelector:
     matchLabels:
@@ -37,9 +37,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   maxUnavailable: 0
   selector:
@@ -61,9 +61,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 data:
   config.json: |
     {
@@ -109,9 +109,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: backup
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -132,8 +132,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.1
+    app.kubernetes.io/version: 1.0.0
+    helm.sh/chart: roadstead-1.0.0
     team: platform
   name: fleet-roadstead
 spec:
@@ -159,8 +159,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.1
+    app.kubernetes.io/version: 1.0.0
+    helm.sh/chart: roadstead-1.0.0
     team: platform
   name: fleet-roadstead-peers
 spec:
@@ -189,8 +189,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.1
+    app.kubernetes.io/version: 1.0.0
+    helm.sh/chart: roadstead-1.0.0
     team: platform
   name: fleet-roadstead
 spec:
@@ -264,7 +264,7 @@ spec:
           value: /etc/roadstead/ctl/config.json
         - name: OTEL_EXPORTER_OTLP_ENDPOINT
           value: http://collector:4317
-        image: roadstead:0.2.0
+        image: roadstead:1.0.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -318,7 +318,7 @@ spec:
         command:
         - /usr/bin/controller
         - restore
-        image: roadstead:0.2.0
+        image: roadstead:1.0.0
         imagePullPolicy: IfNotPresent
         name: restore
         resources:
@@ -400,8 +400,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.1
+    app.kubernetes.io/version: 1.0.0
+    helm.sh/chart: roadstead-1.0.0
     team: platform
   name: fleet-roadstead-backup
 spec:
@@ -433,7 +433,7 @@ spec:
               value: /etc/roadstead/ctl/config.json
             - name: ROADSTEAD_CONTEXT
               value: release
-            image: roadstead:0.2.0
+            image: roadstead:1.0.0
             imagePullPolicy: IfNotPresent
             name: backup
             resources:
@@ -475,7 +475,7 @@ spec:
               value: /etc/roadstead/ctl/config.json
             - name: ROADSTEAD_CONTEXT
               value: release
-            image: roadstead:0.2.0
+            image: roadstead:1.0.0
             imagePullPolicy: IfNotPresent
             name: identity
             resources:
@@ -547,8 +547,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.1
+    app.kubernetes.io/version: 1.0.0
+    helm.sh/chart: roadstead-1.0.0
     team: platform
   name: fleet-roadstead-keys
 
@@ -563,9 +563,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -590,9 +590,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
@@ -618,9 +618,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: test
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -638,7 +638,7 @@ spec:
       type: RuntimeDefault
   initContainers:
     - name: identity
-      image: roadstead:0.2.0
+      image: roadstead:1.0.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/controller
@@ -672,7 +672,7 @@ spec:
           mountPath: /etc/roadstead/ctl
           readOnly: true
     - name: voters
-      image: roadstead:0.2.0
+      image: roadstead:1.0.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/ctl
@@ -707,7 +707,7 @@ spec:
           readOnly: true
   containers:
     - name: info
-      image: roadstead:0.2.0
+      image: roadstead:1.0.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/ctl
@@ -762,9 +762,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
     team: platform
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "0"
@@ -795,7 +795,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: keys
-          image: roadstead:0.2.0
+          image: roadstead:1.0.0
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/controller, keys, make]
           args:

@@ -10,9 +10,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   podSelector:
     matchLabels:
@@ -35,9 +35,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   maxUnavailable: 1
   selector:
@@ -58,9 +58,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 data:
   config.json: |
     {
@@ -97,9 +97,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -126,9 +126,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -152,9 +152,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
 spec:
   replicas: 3
   serviceName: fleet-roadstead-peers
@@ -225,7 +225,7 @@ spec:
               app.kubernetes.io/component: controller
       containers:
         - name: controller
-          image: roadstead:0.2.0
+          image: roadstead:1.0.0
           imagePullPolicy: IfNotPresent
           # The same command for every pod: a member resumes, the first pod creates the cluster, and the others join.
           command: [/usr/bin/controller, join]
@@ -326,9 +326,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -345,9 +345,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -371,9 +371,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
@@ -398,9 +398,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: test
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -418,7 +418,7 @@ spec:
       type: RuntimeDefault
   initContainers:
     - name: identity
-      image: roadstead:0.2.0
+      image: roadstead:1.0.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/controller
@@ -452,7 +452,7 @@ spec:
           mountPath: /etc/roadstead/ctl
           readOnly: true
     - name: voters
-      image: roadstead:0.2.0
+      image: roadstead:1.0.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/ctl
@@ -487,7 +487,7 @@ spec:
           readOnly: true
   containers:
     - name: info
-      image: roadstead:0.2.0
+      image: roadstead:1.0.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/ctl
@@ -541,9 +541,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "1.0.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.1
+    helm.sh/chart: roadstead-1.0.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "0"
@@ -573,7 +573,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: keys
-          image: roadstead:0.2.0
+          image: roadstead:1.0.0
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/controller, keys, make]
           args:
