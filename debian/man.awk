@@ -1,4 +1,4 @@
-# Converts one page of docs/reference to a man page. It knows only the Markdown that tests/reference writes.
+# Converts one page of docs/reference/commands to a man page. It knows only the Markdown that tests/reference writes.
 # Variables: name (of the man page), date.
 
 # Text in which nothing is special to roff. A line may break after any comma, so that long option values fit.

@@ -1,4 +1,4 @@
-# A Lima machine with Roadstead's engine. See docs/guide/laptop.md.
+# A Lima machine with Roadstead's engine. See docs/how-to/laptop.md.
 minimumLimaVersion: 2.0.0
 base: template://_images/debian-13
 

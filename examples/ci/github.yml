@@ -1,5 +1,5 @@
 # .github/workflows/deploy.yml: deploys main, and a preview of each pull request, without a stored key.
-# docs/guide/deploy-from-ci.md has the set-up.
+# docs/how-to/deploy-from-ci.md has the set-up.
 name: deploy
 on:
   push:

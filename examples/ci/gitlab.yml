@@ -1,5 +1,5 @@
 # .gitlab-ci.yml: deploys the default branch, and a preview of each merge request, without a stored key.
-# The jobs' image needs curl, git and jq. docs/guide/deploy-from-ci.md has the set-up.
+# The jobs' image needs curl, git and jq. docs/how-to/deploy-from-ci.md has the set-up.
 variables:
   STACK: shop
 

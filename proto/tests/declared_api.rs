@@ -12,7 +12,7 @@ const HEAD: &str = "\
 
 # gRPC calls
 
-All are in the package `roadstead.v1`. [The guide](../guide/api.md) says how to connect, and
+All are in the package `roadstead.v1`. [The guide](api.md) says how to connect, and
 [`rules.proto`](../../proto/roadstead/v1/rules.proto) what the callers and consistencies mean. A role is the lowest that may call.
 ";
 const TABLE: &str = "| call | callers | consistency | object | |\n|---|---|---|---|---|\n";
@@ -130,6 +130,6 @@ fn the_reference_is_current() {
     sections.extend(
         RPCS.iter().filter(|rpc| !rpc.path.starts_with("/roadstead.")).map(|rpc| row(rpc.path, rpc, "")),
     );
-    expect_test::expect_file![cli_reference::folder().join("grpc.md")]
+    expect_test::expect_file![cli_reference::folder().with_file_name("grpc.md")]
         .assert_eq(&(HEAD.to_owned() + &sections.concat()));
 }

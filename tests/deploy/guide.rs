@@ -1,4 +1,4 @@
-//! `docs/guide/kubernetes.md`, word for word, on a real kubelet whose containerd runs every pod with `agent oci`.
+//! `docs/how-to/kubernetes.md`, word for word, on a real kubelet whose containerd runs every pod with `agent oci`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -38,7 +38,7 @@ impl<'p> Guide<'p> {
 
 #[test]
 fn what_the_guide_says_is_what_happens() {
-    let page = fs::read_to_string(root().join("docs/guide/kubernetes.md")).expect("the page");
+    let page = fs::read_to_string(root().join("docs/how-to/kubernetes.md")).expect("the page");
     let mut guide = Guide::of(&page);
     let home = itest::scratch();
     let lan = Lan::new();

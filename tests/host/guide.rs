@@ -1,4 +1,4 @@
-//! `docs/guide/first-steps.md`, line by line as a newcomer types it.
+//! `docs/how-to/single-server.md`, line by line as a newcomer types it.
 
 use std::fs;
 
@@ -64,7 +64,7 @@ fn is_as_shown(line: &str, shown: &str) -> bool {
 
 #[test]
 fn what_the_first_steps_say_is_what_happens() {
-    let page = fs::read_to_string(root().join("docs/guide/first-steps.md")).expect("the page");
+    let page = fs::read_to_string(root().join("docs/how-to/single-server.md")).expect("the page");
     let mut machine = Machine::new();
     for Step { typed, shown } in steps(&page) {
         if typed == "reboot" {

@@ -2,7 +2,7 @@
 
 use crate::machine::Machine;
 
-/// As in `docs/guide/install.md`.
+/// As in `docs/how-to/install.md`.
 const JOIN: &str = r#"cat > /etc/roadstead/agent.conf <<END
 AGENT_OPTIONS="--join 127.0.0.1:7443"
 ROADSTEAD_JOIN_TOKEN=$(ctl cluster token)

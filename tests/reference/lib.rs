@@ -1,4 +1,4 @@
-//! Generates the pages in `docs/reference` from a program's clap definitions, and compares them with the files.
+//! Generates the pages in `docs/reference/commands` from a program's clap definitions, and compares them with the files.
 //!
 //! Each program calls [`check`] in a unit test named `the_reference_is_current`; `UPDATE_EXPECT=1` rewrites the files. The pages
 //! have every text of `--help`, so they are its snapshots too. They do not depend on the terminal or on environment variables.
@@ -40,7 +40,7 @@ pub fn check(program: Command, layout: Layout) {
         for entry in std::fs::read_dir(folder()).expect("the pages were just read").flatten() {
             let file = entry.file_name().to_string_lossy().into_owned();
             let is_orphan = file.starts_with(&prefix) && !pages.iter().any(|page| page.file == file);
-            assert!(!is_orphan, "docs/reference/{file} describes no group of commands: delete it");
+            assert!(!is_orphan, "docs/reference/commands/{file} describes no group of commands: delete it");
         }
     }
 }
@@ -55,9 +55,9 @@ fn repository() -> PathBuf {
         .to_owned()
 }
 
-/// `docs/reference`.
+/// `docs/reference/commands`.
 pub fn folder() -> PathBuf {
-    repository().join("docs/reference")
+    repository().join("docs/reference/commands")
 }
 
 struct Page {

@@ -5,7 +5,7 @@ use itest::programs::Daemon;
 use super::{WEB, write_shop};
 use crate::shell::with_cluster;
 
-const GUIDE: &str = include_str!("../../../docs/guide/deploy-from-ci.md");
+const GUIDE: &str = include_str!("../../../docs/how-to/deploy-from-ci.md");
 const GITHUB: &str = include_str!("../../../examples/ci/github.yml");
 const GITLAB: &str = include_str!("../../../examples/ci/gitlab.yml");
 

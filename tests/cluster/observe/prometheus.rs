@@ -15,7 +15,7 @@ use super::fixture::prometheus_program;
 use crate::{SOON, failure, scratch};
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/roadstead/files/prometheus-rules.yaml");
-const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/prometheus.md");
+const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/how-to/prometheus.md");
 const RULE_TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/cluster/observe/prometheus/rules-test.yaml");
 /// Finds the agents once more, as Swarm's users find their exporters.
 const NODES_JOB: &str = "  - job_name: nodes

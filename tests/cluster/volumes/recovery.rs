@@ -7,7 +7,7 @@ use itest::{programs, wait};
 use super::backups::{KEYS, serve_s3};
 use super::{App, TIMEOUT, on_nodes, writer};
 
-const GUIDE: &str = include_str!("../../../docs/guide/recovery.md");
+const GUIDE: &str = include_str!("../../../docs/how-to/recovery.md");
 
 /// The guide's commands, for this store and these folders.
 fn guide(app: &App<'_>, to: &str) -> [String; 5] {

@@ -61,7 +61,7 @@ pub(super) fn only_looks(line: &str) -> bool {
 
 /// From the reference, which another test keeps equal to the program.
 fn commands() -> BTreeSet<String> {
-    let pages = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference"))
+    let pages = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/commands"))
         .expect("there is a reference");
     let text: String = pages.flatten().filter_map(|page| std::fs::read_to_string(page.path()).ok()).collect();
     let all: Vec<&str> = text
