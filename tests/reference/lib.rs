@@ -5,6 +5,7 @@
 //! `debian/man` turns them into man pages, and knows only the Markdown that is written here.
 #![forbid(unsafe_code)]
 
+pub mod durations;
 pub mod released;
 mod row;
 

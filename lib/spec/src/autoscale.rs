@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::ParseError;
 use crate::settings::{self, Amount, Seconds, Settings};
 
-const KEYS: [&str; 12] = [
+/// The keys of a policy.
+pub const KEYS: [&str; 12] = [
     "min",
     "max",
     "cpu",

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::ParseError;
 use crate::settings::{self, Amount, Seconds, Settings};
 
-const KEYS: [&str; 4] = ["replicas", "max-error-rate", "min-requests", "duration"];
+/// The keys of a policy.
+pub const KEYS: [&str; 4] = ["replicas", "max-error-rate", "min-requests", "duration"];
 const MIN_REQUESTS: u32 = 20;
 const DURATION: Seconds = Seconds(60);
 

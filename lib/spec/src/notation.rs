@@ -1,6 +1,7 @@
 //! How sizes, durations, CPUs and lists of fields are written, as Docker's users know it. An error says what is
 //! expected; the caller adds which option it was.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::ParseError;
@@ -74,6 +75,22 @@ pub fn duration(text: &str) -> Result<Duration, ParseError> {
             return Ok(Duration::from_nanos(nanoseconds));
         }
         rest = tail;
+    }
+}
+
+/// Reads a number of seconds, or a [`duration`], which is rounded up to whole seconds.
+pub fn seconds<N: TryFrom<u64>>(text: &str) -> Result<N, ParseError> {
+    let of_duration = |_| duration(text).map(|time| time.as_secs() + u64::from(time.subsec_nanos() > 0));
+    let count: u64 = text.parse().or_else(of_duration)?;
+    N::try_from(count).map_err(|_| format!("{text} is too long").into())
+}
+
+/// Reads [`seconds`] that must be in a range.
+pub fn seconds_in<N: TryFrom<u64>>(text: &str, range: RangeInclusive<u64>) -> Result<N, ParseError> {
+    match seconds::<u64>(text)? {
+        count if count < *range.start() => Err(format!("must be at least {}s", range.start()).into()),
+        count if count > *range.end() => Err(format!("must be at most {}s", range.end()).into()),
+        _ => seconds(text),
     }
 }
 
@@ -165,6 +182,19 @@ mod tests {
         for text in ["0", "-1", "nan", "inf", "x"] {
             assert!(cpus(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn seconds_are_a_number_or_a_duration() {
+        for (text, expected) in [("0", 0), ("90", 90), ("90s", 90), ("1m30s", 90), ("1ms", 1)] {
+            assert_eq!(seconds::<u32>(text), Ok(expected), "{text}");
+        }
+        for text in ["", "-1", "1.5", "5x", "4294967296", "9999w"] {
+            assert!(seconds::<u32>(text).is_err(), "{text}");
+        }
+        assert_eq!(seconds(&u64::MAX.to_string()), Ok(u64::MAX));
+        let within_an_hour = ["0", "1h", "61m"].map(|text| seconds_in::<u32>(text, 1..=3600).ok());
+        assert_eq!(within_an_hour, [None, Some(3600), None]);
     }
 
     #[test]

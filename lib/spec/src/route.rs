@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::notation::KEYS;
 pub use self::options::{BasicAuth, ForwardAuth, Options, TaskTls, Timeouts, check_users, network};
 use crate::Invalid;
 

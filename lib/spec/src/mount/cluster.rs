@@ -25,7 +25,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 const DEFAULT_LEASE: Duration = Duration::from_secs(30);
 
-const KEYS: [&str; 13] = [
+/// The driver's options.
+pub const KEYS: [&str; 13] = [
     "size",
     "copies",
     "every",

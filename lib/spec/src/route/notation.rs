@@ -9,11 +9,38 @@ use crate::{Invalid, ParseError, notation};
 
 /// The cookie of `sticky` without a value.
 const COOKIE: &str = "roadstead_task";
-const KEYS: &str = "tls, allow-http, strip-prefix, redirect, redirect-status, request-header, response-header, \
-                    max-body, rate, sticky, weight, protocol, allow-ip, deny-ip, basic-auth, basic-auth-realm, \
-                    basic-auth-header, forward-auth, forward-auth-header, connect-timeout, response-timeout, \
-                    idle-timeout, hold-timeout, task-ca, task-server-name, task-skip-verify, compress, maintenance \
-                    and maintenance-page";
+/// The options of a route.
+pub const KEYS: [&str; 29] = [
+    "tls",
+    "allow-http",
+    "strip-prefix",
+    "redirect",
+    "redirect-status",
+    "request-header",
+    "response-header",
+    "max-body",
+    "rate",
+    "sticky",
+    "weight",
+    "protocol",
+    "allow-ip",
+    "deny-ip",
+    "basic-auth",
+    "basic-auth-realm",
+    "basic-auth-header",
+    "forward-auth",
+    "forward-auth-header",
+    "connect-timeout",
+    "response-timeout",
+    "idle-timeout",
+    "hold-timeout",
+    "task-ca",
+    "task-server-name",
+    "task-skip-verify",
+    "compress",
+    "maintenance",
+    "maintenance-page",
+];
 
 /// The port may be missing; [`Route::validate`] asks for it.
 impl FromStr for Route {
@@ -114,7 +141,7 @@ fn set(route: &mut Route, field: &str) -> Result<(), ParseError> {
             )
             .into());
         }
-        _ => return Err(format!("unknown option {key:?}; the options are {KEYS}").into()),
+        _ => return Err(format!("unknown option {key:?}; the options are {}", KEYS.join(", ")).into()),
     }
     Ok(())
 }
