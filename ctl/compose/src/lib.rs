@@ -7,6 +7,7 @@
 //! # Adding a key
 //!
 //! Add it to `schema.rs`. From then on [`translate`] reports it as unsupported until a file in `translate/` takes it.
+//! An `x-` key of Roadstead's goes into `extension.rs` instead, from which the JSON schema and the reference are made.
 #![forbid(unsafe_code)]
 
 mod dotenv;
@@ -32,6 +33,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 pub use error::{Error, Position, short_list};
+pub use extension::json_schema::json_schema;
+pub use extension::reference::keys_reference;
 pub use load::load;
 pub use session::decode;
 pub use translate::{Finding, ProjectMount, SHARED_VOLUME_LABEL, STACK_LABEL, Translated, translate};

@@ -41,6 +41,7 @@ pub fn load(options: &Options) -> Result<Project, Error> {
         Some(list) if options.profiles.is_empty() => list.split(',').map(str::trim).collect(),
         _ => options.profiles.iter().map(String::as_str).collect(),
     };
+    crate::route::mapping::rewrite(&mut model);
     complete::defaults(&mut model, &name);
     complete::mark_shared(&mut model);
     let inactive = complete::select(&mut model, &profiles);

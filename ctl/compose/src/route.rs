@@ -1,4 +1,6 @@
-//! The one thing that this crate reads of `x-route`: the secrets and configs that routes name.
+//! What this crate reads of `x-route`: its form as a mapping, and the secrets and configs that routes name.
+
+pub(crate) mod mapping;
 
 use container_spec::route::Route;
 

@@ -25,6 +25,8 @@ use safe_text::escaped;
 
 use crate::Project;
 use crate::error::{Error, Position, short_list};
+use crate::extension::ROUTE;
+use crate::route::mapping::{self, Mistake};
 use keys::{Keys, Report};
 
 pub use container_spec::task::STACK_LABEL;
@@ -174,6 +176,12 @@ pub fn translate(project: &Project) -> Result<Translated, Error> {
         .flat_map(|kind| files::owned(kind, &stack))
         .collect();
     drop(top);
+    for (name, service) in project.model.entries_of("services") {
+        for Mistake { position, message } in mapping::mistakes(service) {
+            let key = format!("services.{name}.{ROUTE}");
+            report.borrow_mut().insert(Finding { position, key, message, is_error: true });
+        }
+    }
     let bridges = project
         .model
         .entries_of("networks")

@@ -1,4 +1,5 @@
-//! The Compose key `x-route`: one route or a list of them, written as for `ctl service create --route`.
+//! The Compose key `x-route`: one route or a list of them, written as for `ctl service create --route`. The `compose`
+//! crate has brought mappings into that form.
 
 use compose::Translated;
 use container_spec::route::{Route, Tls};
@@ -28,7 +29,9 @@ fn of_service(model: &Model, stack: &Translated, service: &Service) -> Result<Ve
         Some(Routes::Many(entries)) => entries.as_slice(),
         Some(Routes::One(entry)) => std::slice::from_ref(entry),
         Some(Routes::Invalid(_)) => {
-            return Err("expected a text such as shop.example.com=8080, or a list of them".to_owned());
+            return Err(
+                "expected a text such as shop.example.com=8080, a mapping, or a list of them".to_owned()
+            );
         }
     };
     let read = |text: &String| {
@@ -107,7 +110,8 @@ mod tests {
         for keys in ["x-route: a.example", "x-route: a.example, expose: [80, 81]"] {
             assert!(port(keys).unwrap_err().contains("needs the port"));
         }
-        assert!(port("x-route: {host: a.example}").unwrap_err().starts_with("expected a text"));
+        assert_eq!(port("x-route: {host: a.example}, expose: [80]"), Ok(Some(80)));
+        assert!(port("x-route: 80").unwrap_err().starts_with("expected a text"));
     }
 
     #[test]

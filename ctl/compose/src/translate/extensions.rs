@@ -7,7 +7,7 @@ use container_spec::settings::unless_off;
 use proto::v1::Schedule;
 
 use super::keys::Keys;
-use crate::extension::{AUTOSCALE, CANARY, ENV, PLACES, SCHEDULE};
+use crate::extension::{ALL, AUTOSCALE, CANARY, ENV, FOLLOW, SCHEDULE, fields};
 use crate::node::Node;
 
 /// The warning for an `x-` key that nothing has read, if it looks like one of Roadstead's.
@@ -16,14 +16,16 @@ pub(super) fn misplaced(key: &str, value: &Node, is_top_level: bool) -> Option<S
         "x-autoscaling" => AUTOSCALE,
         "x-canary" => CANARY,
         "x-cron" => SCHEDULE,
+        "x-follow-tag" => FOLLOW,
         other => other,
     };
     let is_close =
         |known: &str| key.len() < 30 && strsim::osa_distance(&key.to_lowercase(), known) <= known.len() / 5;
-    let (known, place) = PLACES.into_iter().find(|(known, _)| is_close(known))?;
+    let known = ALL.iter().find(|known| is_close(known.name))?;
     // Files keep what their anchors stand for under keys such as `x-env`.
-    let is_anchor = value.scalar().is_none() && (is_top_level || known == ENV);
-    (!is_anchor).then(|| format!("ignored; the key is {known}, and belongs in {place}"))
+    let is_anchor = value.scalar().is_none() && (is_top_level || known.name == ENV);
+    (!is_anchor)
+        .then(|| format!("ignored; the key is {}, and belongs in {}", known.name, known.place.describe()))
 }
 
 /// `x-schedule: CRON`, or a mapping with `cron`, `time_zone` and `timeout`. Returns the last in seconds. The controller checks the others.
@@ -58,8 +60,20 @@ pub(super) fn policy<T: FromStr<Err = container_spec::ParseError> + Display>(
     } else {
         service.extension(key)?
     };
-    let policy = unless_off::<T>(&text).map_err(|why| service.error(key, why)).ok()?;
+    let policy = unless_off::<T>(&text)
+        .map_err(|why| service.error(key, format!("{why}{}", suggest_setting(key, &text))))
+        .ok()?;
     policy.map(|policy| policy.to_string())
+}
+
+/// The suggestion for a misspelt name in `text`, the `NAME=VALUE,...` of the policy at `key`.
+fn suggest_setting(key: &str, text: &str) -> String {
+    let settings = text.split(',').filter_map(|setting| setting.split_once('='));
+    let names = settings.map(|(name, _)| name.trim().to_ascii_lowercase().replace('-', "_"));
+    ALL.iter()
+        .find(|known| known.name == key)
+        .map(|known| fields::suggest(names, known.fields))
+        .unwrap_or_default()
 }
 
 /// The variable that a service's secret arrives in; empty if it arrives as a file.

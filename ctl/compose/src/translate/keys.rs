@@ -27,6 +27,9 @@ impl Drop for Keys<'_> {
             }
             if !key.starts_with("x-") {
                 let close = suggestion(key, self.expected.borrow().iter().map(String::as_str));
+                if node.is_blank() && !close.is_empty() {
+                    self.warning(key, format!("ignored{close}"));
+                }
                 let advice = if close.is_empty() { "; remove it" } else { &close };
                 self.refuse(key, &format!("a cluster does not support this key here{advice}"));
             } else if let Some(message) = extensions::misplaced(key, node, self.path.is_empty()) {

@@ -7,7 +7,7 @@ use container_spec::mount::{VolumeOptions, cluster};
 
 use super::Stack;
 use super::keys::Keys;
-use crate::extension::BACKUP;
+use crate::extension::{BACKUP, fields};
 
 /// Sets driver and options.
 pub(super) fn read(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut VolumeOptions) {
@@ -53,7 +53,10 @@ pub(super) fn read_backup(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut Vo
         Err(rule) if rule.to_string().starts_with("backup-") && volume.has(BACKUP) => {
             volume.error(BACKUP, rule.to_string().replace("backup-", ""));
         }
-        Err(rule) => volume.error("driver_opts", rule),
+        Err(rule) => {
+            let hint = fields::suggest(options.options.keys(), fields::CLUSTER_DRIVER);
+            volume.error("driver_opts", format!("{rule}{hint}"));
+        }
         Ok(_) => return,
     }
     // Else each mount would repeat the error.
@@ -71,7 +74,7 @@ fn backup(volume: &Keys<'_>, stack: &Stack<'_>) -> BTreeMap<String, String> {
     }
     let keys = volume.object(BACKUP);
     let mut options = BTreeMap::new();
-    for key in ["to", "secret", "every", "keep", "before", "after", "service"] {
+    for key in fields::BACKUP.iter().map(|field| field.name) {
         let Some(value) = keys.extension(key) else { continue };
         let value = match key {
             "secret" => stack.entry("secrets", &value).map(|entry| {

@@ -3,6 +3,7 @@
 
 mod errors;
 mod meaning;
+mod routes;
 mod stacks;
 
 use std::fs;

@@ -275,6 +275,11 @@ fn scaling_policies_are_a_text_or_a_mapping() {
 fn a_near_miss_names_what_was_meant() {
     for (service, volume, advice, is_error) in [
         ("x-schedule: {cron: '@daily', timezone: UTC}", "", "did you mean \"time_zone\"?", true),
+        ("x-schedule: {cron: '@daily', timout: 0}", "", "did you mean \"timeout\"?", false),
+        ("x-rout: {host: a.test}", "", "the key is x-route", false),
+        ("x-follow-tag: true", "", "the key is x-follow", false),
+        ("x-autoscale: {max: 2, warmup: 5s}", "", "did you mean \"warm_up\"?", true),
+        ("", "driver: cluster, driver_opts: {size: 1g, on_loss: wait}", "did you mean \"on-loss\"?", true),
         ("x-cron: '@daily'", "", "the key is x-schedule", false),
         ("", "x-backup: {to: /b, secret: s, kep: 7d}", "did you mean \"keep\"?", true),
         ("", "driver_opts: {size: 1g, copies: 1}", "add driver: cluster", true),

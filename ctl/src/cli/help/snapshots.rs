@@ -14,6 +14,13 @@ fn the_reference_is_current() {
 }
 
 #[test]
+fn the_reference_of_compose_keys_is_current() {
+    let file = |name: &str| expect_file![cli_reference::folder().with_file_name(name)];
+    file("compose.schema.json").assert_eq(&format!("{:#}\n", compose::json_schema()));
+    file("compose-keys.md").assert_eq(&compose::keys_reference());
+}
+
+#[test]
 fn the_reference_screens_of_the_help_are_current() {
     for line in ["ctl", "ctl service", "ctl deploy"] {
         let grammar = for_help(Cli::command()).term_width(100);
