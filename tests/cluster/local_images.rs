@@ -115,6 +115,8 @@ fn an_image_built_on_one_node_runs_on_all_and_outlives_that_node() {
     assert_eq!(moved(&sent), [("n1".into(), 0, 0), ("n0".into(), 0, whole)]);
     cluster.ctl(&["service", "create", "--name", "web", "--replicas", "3", &first]);
     runs(&cluster, &["n0", "n1", "n2"], "one");
+    assert!(cluster.run("service ps web").contains(" shop-web@"));
+    assert_eq!(cluster.run("service ls --filter name=web --format {{.Image}}").trim(), first);
 
     build(&cluster, &attested, "two");
     let sent = distribute(&cluster, &builder);

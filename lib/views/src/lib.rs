@@ -67,9 +67,14 @@ pub fn short_image(image: &str) -> String {
     container_spec::image::familiar(image).to_owned()
 }
 
-/// For a table: a distributed image with the short form of its digest, as `ctl image ls` shows it.
+/// `1 node`, `3 nodes`.
+pub fn node_count(count: u64) -> String {
+    format!("{count} node{}", if count == 1 { "" } else { "s" })
+}
+
+/// For a table: a distributed image with the short form of its digest, and without its placeholder for a registry.
 fn image_cell(image: &str) -> String {
-    match image.split_once('@').filter(|_| image.starts_with("cluster.invalid/")) {
+    match image.strip_prefix("cluster.invalid/").and_then(|image| image.split_once('@')) {
         Some((name, digest)) => format!("{name}@{}", short_digest(digest)),
         None => image.to_owned(),
     }

@@ -144,6 +144,7 @@ pub struct ClusterDetails {
     size_bytes: Option<u64>,
     used_bytes: Option<u64>,
     copies: Vec<CopyDetails>,
+    nodes_with_data: u64,
     moving_to: Option<String>,
     repository: Option<String>,
     backup_at: Option<String>,
@@ -208,6 +209,7 @@ impl ClusterDetails {
             size_bytes,
             used_bytes,
             copies,
+            nodes_with_data: nodes_with_data(volume),
             moving_to: volume.r#move.as_ref().map(|moving| moving.to.clone()),
             repository,
             backup_at: (volume.backup_at_ms != 0).then(|| time::rfc3339(volume.backup_at_ms)),
@@ -224,8 +226,18 @@ impl ClusterDetails {
         };
         let copies =
             self.copies.iter().map(copy).chain(self.moving_to.iter().map(|node| format!("moving to {node}")));
-        [sizes.join(" of "), copies.collect::<Vec<_>>().join(", "), self.backup_age.clone()]
+        let mut copies = copies.collect::<Vec<_>>().join(", ");
+        if !self.copies.is_empty() {
+            copies = format!("{copies} (data on {})", crate::node_count(self.nodes_with_data));
+        }
+        [sizes.join(" of "), copies, self.backup_age.clone()]
     }
+}
+
+/// How many nodes that are up have the volume itself, or a complete copy of it.
+pub fn nodes_with_data(volume: &v1::ClusterVolume) -> u64 {
+    let copies = volume.copies.iter().filter(|copy| copy.is_node_ready && copy.as_of_ms != 0).count();
+    copies as u64 + u64::from(volume.is_node_ready && !volume.is_lost)
 }
 
 /// `12s`, `3m`.
@@ -312,6 +324,20 @@ impl Row for TrashRow {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_data_is_on_its_own_node_and_on_those_that_are_up_with_a_complete_copy() {
+        let copy = |node: &str, as_of_ms, is_node_ready| v1::VolumeCopy {
+            node: node.into(),
+            as_of_ms,
+            is_node_ready,
+        };
+        let copies = vec![copy("n2", 1000, true), copy("n3", 0, true), copy("n4", 1000, false)];
+        let volume = v1::ClusterVolume { is_node_ready: true, copies, ..Default::default() };
+        let cells = ClusterDetails::new(&volume, &BTreeMap::new(), 6000).cells();
+        assert_eq!(cells[1], "n2 5s, n3 incomplete, n4 5s (data on 2 nodes)");
+        assert_eq!(nodes_with_data(&v1::ClusterVolume { is_lost: true, ..volume }), 1);
+    }
 
     #[test]
     fn a_copy_that_falls_behind_is_told() {

@@ -29,7 +29,7 @@ impl Row for RepositoryRow {
             self.name.clone(),
             self.tags.to_string(),
             bytes(self.size_bytes),
-            self.copies.to_string(),
+            output::rows::node_count(self.copies),
             self.age.clone(),
         ]
     }

@@ -26,7 +26,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
             td { (ui::link("registry", &repository.name)) }
             td.num { (repository.tags) }
             td.num { (format::size(repository.size_bytes)) }
-            td.num.wide.bad[repository.copies == 0] { (repository.copies) }
+            td.num.wide.bad[repository.copies == 0] { (views::node_count(repository.copies)) }
             td.wide.muted { (ui::ago(repository.pushed_at_ms)) }
         }
     });
@@ -54,7 +54,7 @@ async fn settings(view: &View) -> Result<Markup> {
     Ok(html! {
         dl.summary {
             (fact("Host", &settings.host))
-            (fact("Copies", settings.copies))
+            (fact("Copies", format!("each image on {}", views::node_count(settings.copies.into()))))
             (fact("Cache of", settings.cached.join(", ")))
             (fact("Tags kept", ui::lines(kept)))
         }

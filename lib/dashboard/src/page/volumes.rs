@@ -92,6 +92,9 @@ async fn table(view: &View, volumes: &[(String, Volume)]) -> Markup {
                 (ui::few(cluster.copies.iter().map(|copy| html! {
                     (ui::link("nodes", &copy.node)) @if copy.as_of_ms == 0 { span.tag { "incomplete" } }
                 })))
+                @if !cluster.copies.is_empty() {
+                    span.muted { " (data on " (views::node_count(views::volume::nodes_with_data(&cluster))) ")" }
+                }
             }
             td.wide { (ui::ago(cluster.backup_at_ms)) }
         }
