@@ -136,10 +136,11 @@ pub struct Config {
     /// /run/docker/plugins, /etc/docker/plugins and /usr/lib/docker/plugins]
     #[arg(long = "plugin-dir", value_name = "DIR")]
     pub plugin_dirs: Vec<PathBuf>,
-    /// Number of container networks to set up in advance, once the first container has needed one; 0 disables
-    /// the pool
+    /// Number of container networks to set up in advance, once the first container has needed one; with 0, each
+    /// is set up on demand
     #[arg(
-        long,
+        long = "spare-networks",
+        visible_alias = "network-pool",
         value_name = "NUMBER",
         env = "ROADSTEAD_NETWORK_POOL",
         default_value_t = 8,
@@ -162,11 +163,12 @@ pub struct Config {
     /// Disk usage, in percent, at which image garbage collection stops
     #[arg(long, value_name = "PERCENT", default_value_t = 80, value_parser = clap::value_parser!(u8).range(..=100))]
     pub image_gc_low: u8,
-    /// Seconds between disk usage checks for image garbage collection
-    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Time between disk usage checks for image garbage collection
+    #[arg(long, value_name = "DURATION", default_value = "5m")]
+    #[arg(value_parser = |text: &str| container_spec::notation::seconds_in::<u32>(text, 1..=u64::MAX))]
     pub image_gc_interval: u32,
-    /// Exempt images from garbage collection for this many seconds after they were last pulled or used
-    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
+    /// Exempt images from garbage collection for this long after they were last pulled or used
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = container_spec::notation::seconds::<u32>)]
     pub image_gc_spare: u32,
     /// Maximum number of layers of service images sent to other nodes at once; 0 disables both sending layers
     /// to other nodes and fetching layers from them
@@ -353,6 +355,11 @@ mod tests {
 
     fn parse(arguments: &[&str]) -> Result<Config, clap::Error> {
         Config::try_parse_from(std::iter::once("agent").chain(arguments.iter().copied()))
+    }
+
+    #[test]
+    fn every_length_of_time_may_be_a_duration() {
+        cli_reference::durations::check(&<Config as clap::CommandFactory>::command());
     }
 
     #[test]

@@ -131,7 +131,7 @@ pub struct Config {
 
     /// Address pool for networks created without a subnet, such as "10.64.0.0/10" or "fd00:64::/48"; may be
     /// repeated. Must not overlap with networks that the hosts can reach, or with the hosts' own bridges.
-    #[arg(long, value_name = "CIDR")]
+    #[arg(long = "default-addr-pool", visible_alias = "network-pool", value_name = "CIDR")]
     pub network_pool: Vec<Subnet>,
 
     /// Program that publishes the TXT records of ACME DNS-01 challenges, called as "PROGRAM present|cleanup NAME
@@ -143,9 +143,9 @@ pub struct Config {
     #[arg(long)]
     pub name: Option<String>,
 
-    /// Remove a controller that has been unreachable for this many seconds, if at least three other voting
+    /// Remove a controller that has been unreachable for this long, if at least three other voting
     /// controllers remain; 0 disables removal.
-    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = container_spec::notation::seconds::<u64>)]
     pub remove_dead_after: u64,
 
     /// Key file from `controller keys make`. Create the cluster with it if this controller is the founder and
@@ -240,6 +240,11 @@ fn host_and_port(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_length_of_time_may_be_a_duration() {
+        cli_reference::durations::check(&<Cli as clap::CommandFactory>::command());
+    }
 
     #[test]
     fn the_reference_is_current() {

@@ -183,6 +183,9 @@ pub enum Command {
     Stack(cmd::stack::Command),
     /// Manage services: sets of containers that the cluster keeps running
     Service(Deferred<cmd::service::Command>),
+    /// Manage routes: the HTTPS addresses of services, and their certificates
+    #[command(subcommand)]
+    Route(cmd::route::Command),
     /// Manage the nodes of the cluster
     #[command(subcommand)]
     Node(cmd::node::Command),
@@ -214,9 +217,9 @@ pub enum Command {
     Container(Deferred<OnHost<cmd::container::Command>>),
     /// Manage images on this host or on a node
     Image(Deferred<OnHost<cmd::image::Command>>),
-    /// Manage volumes on this host or on a node
+    /// Manage the volumes of a host or of the cluster, and their snapshots and backups
     Volume(OnHost<cmd::volume::Command>),
-    /// Manage networks on this host or on a node
+    /// Manage the networks of a host, and the cluster's overlay networks
     Network(OnHost<cmd::network::Command>),
     /// Manage the build cache on this host or on a node
     Builder(Deferred<OnHost<cmd::builder::Command>>),

@@ -26,6 +26,7 @@ pub mod network;
 pub mod node;
 mod program;
 pub mod registry;
+pub mod route;
 pub mod secret;
 pub mod service;
 pub mod stack;
@@ -77,6 +78,14 @@ pub(crate) fn agent_socket(global: &Global) -> Result<std::path::PathBuf, Comman
 /// A client for the containers and images of [`host`].
 pub(crate) async fn agent(global: &Global) -> Result<client::Node, CommandError> {
     Target::from(global).agent().await
+}
+
+/// Refuses `--node` beside `--cluster`. The parser sees that conflict only if both follow the last word of the command.
+fn check_no_node(global: &Global) -> Result<(), CommandError> {
+    match global.node {
+        Some(_) => Err(usage("--node cannot be used with --cluster")),
+        None => Ok(()),
+    }
 }
 
 /// The command line is wrong.

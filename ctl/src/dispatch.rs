@@ -8,8 +8,8 @@ use crate::cli::shortcuts::Shortcut;
 use crate::cli::{Cli, Command, Deferred};
 use crate::cmd::{
     alert, audit, backup, builder, cluster, completion, container, context, controller, dashboard, dev,
-    events, image, import, info, inspect, login, network, node, registry, secret, service, stack, status,
-    support, system, top, trust, user, version, volume,
+    events, image, import, info, inspect, login, network, node, registry, route, secret, service, stack,
+    status, support, system, top, trust, user, version, volume,
 };
 use crate::error::CommandError;
 
@@ -21,6 +21,7 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Deploy(args) => Box::pin(stack::deploy::run(&global, args)).await,
         Command::Stack(command) => Box::pin(stack::run(&global, command)).await,
         Command::Service(Deferred(command)) => Box::pin(service::run(&global, command)).await,
+        Command::Route(command) => route::run(&global, command).await,
         Command::Node(command) => node::run(&global, command).await,
         Command::Secret(command) => secret::run(&global, FileKind::Secret, command).await,
         Command::Config(command) => secret::run(&global, FileKind::Config, command).await,

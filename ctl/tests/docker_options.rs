@@ -6,14 +6,12 @@ use clap::{Arg, Command, CommandFactory};
 use ctl::cli::{Cli, absent, parse};
 
 /// Docker's commands that are refused together with all their subcommands and options.
-const REFUSED: [&str; 12] = [
+const REFUSED: [&str; 10] = [
     "bake",
     "buildx",
     "checkpoint",
     "compose",
     "manifest",
-    "node demote",
-    "node promote",
     "plugin",
     "search",
     "swarm",

@@ -40,7 +40,7 @@ const READS: &str = "alert receiver ls, audit ls, cluster info, cluster root, cl
     network inspect shop_default, network ls, node ls, registry info, registry token ls, secret ls, service explain shop_web, \
     service inspect shop_web, service ls, service ps shop_web, service revisions shop_web, service routes, stack ls, \
     stack ps shop, stack revisions shop, stack services shop, status, system df, trust ls, user ls, version, \
-    volume inspect own, volume ls";
+    route ls, route settings, volume inspect own, volume ls";
 
 /// Adds the field `name` of the object at `path`, and all below it. Name and type are separate items, as a field may be null.
 fn add_field(surface: &mut Surface, path: &str, name: &str, value: &Value) {

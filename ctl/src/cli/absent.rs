@@ -36,11 +36,6 @@ const ABSENT: &[Absent] = &[
         instead: "to publish a multi-platform image:  ctl build --platform linux/amd64,linux/arm64 --push -t NAME .",
     },
     Absent {
-        names: &["node promote", "node demote"],
-        reason: "ctl does not change the role of a node",
-        instead: "run `docker node promote` or `demote` on a manager, or add a controller of its own with `controller join`",
-    },
-    Absent {
         names: &["plugin"],
         reason: "the engine does not install or manage plugins",
         instead: "run a volume plugin as a service of the host, and name it:  ctl volume create --driver NAME",
@@ -165,7 +160,7 @@ mod tests {
             ("buildx build .", "buildx"),
             ("compose -f a.yaml up -d", "compose"),
             ("manifest --help", "manifest"),
-            ("--context c node promote n1", "node promote"),
+            ("--context c trust sign web", "trust sign"),
             ("volume --node n1 update --availability pause v", "volume update"),
             ("-H tcp://127.0.0.1:1 ps", "--host"),
             ("--tlsverify ps", "--tlsverify"),

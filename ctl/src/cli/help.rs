@@ -17,7 +17,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
         &["build", "images", "pull", "push", "tag", "rmi", "login", "logout", "image", "builder"],
     ),
     ("Networks and volumes", &["network", "volume"]),
-    ("Run services", &["deploy", "stack", "service", "secret", "config", "registry", "trust"]),
+    ("Run services", &["deploy", "stack", "service", "route", "secret", "config", "registry", "trust"]),
     (
         "Operate the cluster",
         &["dev", "cluster", "node", "controller", "backup", "user", "issuer", "audit", "import"],

@@ -3,13 +3,14 @@
 use clap::{Arg, Command};
 
 /// The groups whose commands talk to the controllers.
-const CLUSTER_GROUPS: [&str; 11] = [
+const CLUSTER_GROUPS: [&str; 12] = [
     "audit",
     "cluster",
     "config",
     "controller",
     "network",
     "node",
+    "route",
     "secret",
     "service",
     "stack",
@@ -18,8 +19,8 @@ const CLUSTER_GROUPS: [&str; 11] = [
 ];
 
 /// The commands of those groups that only read.
-const READS: [&str; 10] =
-    ["can", "explain", "info", "inspect", "ls", "ps", "revisions", "root", "routes", "services"];
+const READS: [&str; 11] =
+    ["can", "explain", "info", "inspect", "ls", "ps", "revisions", "root", "routes", "services", "settings"];
 
 /// Hides `--stale` from the help of all other commands.
 pub(super) fn hide_where_meaningless(root: Command) -> Command {

@@ -33,8 +33,20 @@ fn the_grammar_is_consistent() {
     super::for_parsing().debug_assert();
 }
 
+#[test]
+fn every_length_of_time_may_be_a_duration() {
+    cli_reference::durations::check(&Cli::command());
+}
+
 /// Pairs of command lines that mean the same.
 const SYNONYMS: &[[&str; 2]] = &[
+    // A number is seconds.
+    ["stop -t 90 c", "stop -t 1m30s c"],
+    ["run --stop-timeout 120 i", "run --stop-timeout 2m i"],
+    ["node drain --timeout 600 n", "node drain n"],
+    ["cluster token --ttl 86400", "cluster token --ttl 1d"],
+    // The whole cluster.
+    ["volume ls --all-nodes", "volume ls --cluster"],
     // Switches with values.
     [
         "run --rm=true --publish-all=false --init=true -it i sh --login=x",

@@ -30,8 +30,9 @@ pub enum Command {
         /// Number of voting controllers, including the leader
         #[arg(long, value_name = "COUNT")]
         voters: usize,
-        /// Seconds to wait before failing
-        #[arg(long, default_value_t = 60, value_name = "SECONDS")]
+        /// Time to wait before failing
+        #[arg(long, default_value = "1m", value_name = "DURATION")]
+        #[arg(value_parser = container_spec::notation::seconds::<u32>)]
         timeout: u32,
     },
 }

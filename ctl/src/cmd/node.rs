@@ -3,9 +3,10 @@
 mod add;
 mod data;
 mod drain;
-mod host;
+pub(crate) mod host;
 mod inspect;
 mod remove;
+mod role;
 mod uninstall;
 mod update;
 
@@ -13,6 +14,7 @@ use std::process::ExitCode;
 
 use proto::v1::{ListNodesRequest, ListTasksRequest, Node};
 
+use self::role::Role;
 use super::listing::Listing;
 use super::service::ps;
 use crate::error::CommandError;
@@ -28,8 +30,15 @@ pub enum Command {
     Ls(Listing),
     /// Show details of nodes and their tasks as JSON
     Inspect(inspect::Args),
-    /// Change the labels or availability of nodes
+    /// Change the labels, availability or role of nodes
     Update(update::Args),
+    /// Make nodes managers: each starts a controller, with a copy of the cluster's state and keys
+    Promote(update::Names),
+    /// Make managers workers: their controllers leave, and their tasks keep running
+    ///
+    /// A context that knows only a demoted manager no longer reaches the cluster. Go on with one for another manager:
+    /// `ctl context create NAME ssh://HOST`.
+    Demote(update::Names),
     /// Move all tasks off a node and wait until it is empty
     Drain(drain::Args),
     /// Stop scheduling new tasks on nodes; existing tasks keep running
@@ -61,6 +70,8 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Ls(listing) => list(global, &listing).await,
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::Update(args) => update::run(global, args).await,
+        Command::Promote(names) => role::run(global, &names.nodes, Role::Manager).await,
+        Command::Demote(names) => role::run(global, &names.nodes, Role::Worker).await,
         Command::Drain(args) => drain::run(global, args).await,
         Command::Pause(names) => update::pause(global, names).await,
         Command::Activate(names) => update::activate(global, names).await,

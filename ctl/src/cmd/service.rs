@@ -18,7 +18,7 @@ mod rebalance;
 mod remove;
 mod requests;
 mod rollback;
-mod route;
+pub(super) mod route;
 pub(crate) mod run;
 mod scale;
 mod scaling;

@@ -7,7 +7,7 @@ mod prune;
 
 use std::process::ExitCode;
 
-use super::{container, info};
+use super::{events, info};
 use crate::error::CommandError;
 use crate::global::Global;
 
@@ -18,8 +18,8 @@ pub enum Command {
     Df(df::Args),
     /// Proxy standard input and output to the Docker API socket; used by `docker -H ssh://HOST`
     DialStdio(dial::Args),
-    /// Stream events from a host in real time
-    Events(container::EventsArgs),
+    /// Stream events from a host, or from the whole cluster
+    Events(events::Args),
     /// Show system information about a host, including missing features
     Info(info::Args),
     /// Remove stopped containers, unused networks and dangling images
@@ -31,7 +31,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
     match command {
         Command::Df(args) => df::run(global, args).await,
         Command::DialStdio(args) => dial::run(global, args).await,
-        Command::Events(args) => container::all_events(global, args).await,
+        Command::Events(args) => events::run(global, args).await,
         Command::Info(args) => info::run(global, args).await,
         Command::Prune(args) => prune::run(global, args).await,
     }

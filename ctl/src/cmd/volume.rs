@@ -46,7 +46,7 @@ pub enum Command {
     /// Remove unused anonymous volumes
     Prune(prune::Args),
     /// List the volumes that were removed or replaced in the last day
-    Trash,
+    Trash(Scope),
     /// Bring volumes back from the trash
     Undelete(trash::UndeleteArgs),
     /// Delete volumes of the trash for good
@@ -65,9 +65,9 @@ pub enum Command {
     Failover(failover::Args),
     /// Grow a cluster volume while it is in use
     Resize(resize::Args),
-    /// Take a snapshot of a cluster volume, or remove one
+    /// Take a snapshot of a cluster volume, or list or remove snapshots
     Snapshot(snapshot::Args),
-    /// List the snapshots and backups of a cluster volume
+    /// List the snapshots and backups of a cluster volume (snapshot ls)
     Snapshots(snapshot::ListArgs),
     /// Create a cluster volume with the data of another
     Clone(restore::CloneArgs),
@@ -87,7 +87,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,
         Command::Prune(args) => prune::run(global, args).await,
-        Command::Trash => Box::pin(trash::list(global)).await,
+        Command::Trash(scope) => Box::pin(trash::list(global, scope)).await,
         Command::Undelete(args) => Box::pin(trash::undelete(global, args)).await,
         Command::Purge(args) => Box::pin(trash::purge(global, args)).await,
         Command::Rename(args) => Box::pin(rename::run(global, args)).await,
@@ -115,6 +115,20 @@ pub(super) async fn inspect_one(global: &Global, name: &str) -> Result<serde_jso
 
 async fn volumes(global: &Global) -> Result<VolumesClient, CommandError> {
     crate::cmd::host(global).await.map(VolumesClient::new)
+}
+
+/// Where a command looks for volumes.
+#[derive(Debug, clap::Args)]
+pub struct Scope {
+    /// Look in the whole cluster (the default on a machine without an agent)
+    #[arg(long, conflicts_with = "node")]
+    cluster: bool,
+}
+
+impl Scope {
+    fn is_cluster(&self, global: &Global) -> Result<bool, CommandError> {
+        if self.cluster { super::check_no_node(global).map(|()| true) } else { means_cluster(global) }
+    }
 }
 
 /// Whether no host is named, and this machine has no agent in the selected context: then the cluster is meant.

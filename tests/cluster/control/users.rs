@@ -36,6 +36,8 @@ fn a_user_may_do_what_the_role_says_until_removed_and_everything_is_noted() {
     let (exit, said) = failure(&dora(&create("db")));
     assert!(exit == 8 && said.contains("user dora may not change service db"), "{exit}: {said}");
     assert_eq!(failure(&dora(&["user", "ls"])).0, 8);
+    let (_, said) = failure(&dora(&["stack", "rm", "--volumes", "web"]));
+    assert!(said.contains("volumes will stay"), "before the question: {said}");
     root_is_out_of_reach(&controller, &dora);
     let renewed = dora(&["user", "renew", "--days", "7"]);
     assert!(renewed.status.success(), "{}", programs::said(&renewed));

@@ -13,7 +13,7 @@ services:
     image: nginx
     configs: [{source: site, target: /etc/nginx/conf.d/mirror.conf}]
     x-route:
-      - one.test/api=81,tls=off,strip-prefix,request-header=X-Shop:open
+      - {host: one.test, path: /api, port: 81, tls: off, strip_prefix: true, request_header: {X-Shop: open}}
       - two.test=82,tls=off,protocol=h2c,compress
 configs:
   site:
@@ -61,6 +61,36 @@ fn a_certificate_from_the_stacks_secrets_is_served_renewed_and_removed() {
     assert!(said.contains("the private key does not fit"), "{said}");
     app.ctl("stack rm app");
     assert_eq!(app.names("secret"), [""; 0]);
+}
+
+#[test]
+fn a_first_deploy_explains_its_certificate_and_is_found_with_the_flag_cluster() {
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
+    let dev = Dev::start(&host, dir.path(), &[]);
+    let app = Project::new(&dev, &host, "app");
+    app.write(
+        "compose.yaml",
+        "services: {web: {image: roadstead/hello, x-route: shop.localhost=80, volumes: ['data:/data']}}\n\
+         volumes: {data: }",
+    );
+    let said = programs::said(&app.attempt("deploy -y"));
+    assert!(said.contains("ctl route settings --root-certificate"), "{said}");
+    dev.wait_for_output("route settings --root-certificate", "BEGIN CERTIFICATE");
+    for (line, expected) in [
+        ("route ls", "shop.localhost"),
+        ("stats --cluster --no-stream --format {{.Name}}", "app_web\n"),
+        ("system events --cluster --tail 50", "app_web"),
+        ("network ls --cluster", "app_default"),
+        ("volume ls --cluster", "NODE"),
+        ("volume inspect --cluster app_data", r#""nodes_with_data": 1"#),
+    ] {
+        dev.wait_for_output(line, expected);
+    }
+    assert!(!app.ctl("network ls --cluster").contains("bridge"));
+    app.ctl("stack rm app");
+    app.ctl("volume rm --cluster app_data");
+    assert!(app.ctl("volume trash --cluster").contains("app_data"));
 }
 
 #[test]

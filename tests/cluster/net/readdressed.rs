@@ -38,6 +38,26 @@ fn the_cluster_follows_workers_and_managers_to_new_addresses() {
 }
 
 #[test]
+fn nodes_are_promoted_and_demoted_but_a_manager_stays() {
+    let lan = Lan::new();
+    let dir = scratch();
+    let hosts = lan.hosts(2);
+    let fleet = Fleet::start(&hosts, dir.path());
+    let controllers = || fleet.json(&["controller", "ls"]).as_array().map(Vec::len);
+    fleet.wait_for_success("status");
+    assert!(fleet.refused(&["node", "demote", "n0"]).1.contains("last manager"));
+    assert_eq!(fleet.refused(&["node", "promote", "n9"]).0, 3);
+    assert_eq!(fleet.run("node promote n0 n1"), "n0\nn1\n");
+    assert_eq!(controllers(), Some(2));
+    fleet.run("node demote n1");
+    fleet.wait_for_success("status");
+    assert_eq!(controllers(), Some(1));
+    fleet.run("node update --role manager n1");
+    assert_eq!(controllers(), Some(2));
+    assert_eq!(fleet.run("node demote n0"), "n0\n", "the controller that leaves still answers");
+}
+
+#[test]
 fn a_host_that_leaves_and_joins_again_keeps_its_name_and_labels() {
     let lan = Lan::new();
     let dir = scratch();

@@ -144,7 +144,7 @@ fn a_certificate_outlasts_faults_at_every_step_and_changes_of_the_settings() {
     ctl(&cluster, &format!("cluster update {binding}"));
     let settings = setting(&cluster, "acme_account", "/my-account/");
     assert!(!settings.to_string().contains(EXTERNAL_KEY), "{settings}");
-    ctl(&cluster, "cluster update --acme-email ops@shop.test");
+    ctl(&cluster, "route update --acme-email ops@shop.test");
     authority.gets(r#"account pass {"contact": ["mailto:ops@shop.test"]}"#);
 
     authority.fail("directory", &["503"]);
@@ -170,7 +170,7 @@ fn a_certificate_outlasts_faults_at_every_step_and_changes_of_the_settings() {
     let expiry = || certificate(&cluster, "shop.test", "valid", "acme")["expires_at"].clone();
     let good = expiry();
     ctl(&cluster, &format!("{} {binding}", authority.choice("/staging/dir")));
-    ctl(&cluster, "cluster renew-certificates --all");
+    ctl(&cluster, "route renew --all");
     ctl(&cluster, "service update --tls internal web");
     certificate(&cluster, "shop.test", "valid", "internal");
     ctl(&cluster, "service update --tls acme web");

@@ -46,7 +46,15 @@ fn a_volume_gets_a_size_snapshots_and_clones_and_keeps_its_data() {
         app.ctl(&format!("volume move app_data --to n{}", 1 - app.holder("app_data")));
         assert!(app.ctl("volume snapshots app_data").contains("app_data@first"));
         app.ctl("volume snapshot --rm app_data@first");
-        app.ctl("volume rm now then");
+        app.ctl("volume snapshot app_data@second");
+        assert!(app.ctl("volume snapshot ls app_data").contains("app_data@second"));
+        app.ctl("volume snapshot rm app_data@second");
+        assert!(!app.ctl("volume snapshot ls app_data").contains('@'));
+        app.refused("volume snapshot rm", "ctl volume snapshot rm VOLUME@NAME");
+        app.ctl("volume clone app_data ls");
+        assert!(app.ctl("volume snapshot ls").starts_with("ls@"), "the word alone names a volume");
+        app.refused("volume --node n0 rm --cluster ls", "cannot be used with");
+        app.ctl("volume rm --cluster now then ls");
         assert_eq!(app.ctl("volume ls --quiet"), "app_data\n");
     });
 }

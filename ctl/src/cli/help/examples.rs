@@ -49,7 +49,7 @@ const EXAMPLES: &[Examples] = &[
     of(
         &["container stop", "stop"],
         "# Give a database a minute before it is killed
-         ctl stop --timeout 60 db",
+         ctl stop --timeout 1m db",
     ),
     of(
         &["container rm", "rm"],
@@ -267,6 +267,36 @@ const EXAMPLES: &[Examples] = &[
          ctl node add --packages target/debian root@192.0.2.12",
     ),
     of(
+        &["node promote", "node demote"],
+        "# Have three managers, so that one may fail
+         ctl node promote n2 n3
+         # Make one of them a worker again
+         ctl node demote n3",
+    ),
+    of(
+        &["route"],
+        "# Give a service a route; in a Compose file, the key is x-route
+         ctl service update --route-add shop.example.com=8080 web
+         # Get certificates that browsers trust, and see whether they have arrived
+         ctl route update --acme-directory letsencrypt --acme-email ops@example.com
+         ctl route ls
+         # Replace a certificate whose key has leaked
+         ctl route renew shop.example.com",
+    ),
+    of(
+        &["volume snapshot"],
+        "# Take a snapshot before a migration
+         ctl volume snapshot shop_db@before
+         # List the volume's snapshots, and remove that one
+         ctl volume snapshot ls shop_db
+         ctl volume snapshot rm shop_db@before",
+    ),
+    of(
+        &["volume ls"],
+        "# List the volumes of all nodes, with their copies and backups
+         ctl volume ls --cluster",
+    ),
+    of(
         &["node drain"],
         "# See which tasks would move, then move them
          ctl node drain --dry-run n2
@@ -380,6 +410,8 @@ const EXAMPLES: &[Examples] = &[
          ctl stats web
          # See what it used last night
          ctl stats --since 12h web
+         # Watch all services
+         ctl stats --cluster
          # Compare requests, errors and latency of all routes
          ctl stats --type route",
     ),

@@ -1,4 +1,4 @@
-//! The certificates of routes: `ctl cluster renew-certificates`, and the warnings of `ctl cluster info`.
+//! The certificates of routes: `ctl route renew` (`ctl cluster renew-certificates`), and the warnings of `ctl cluster info`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn by_host(routes: Vec<RouteStatus>) -> BTreeMap<String, RouteStatus> {
 }
 
 /// Has certificates renewed, and waits until each has succeeded or failed.
-pub(super) async fn renew(global: &Global, args: Args) -> Result<(), CommandError> {
+pub(in crate::cmd) async fn renew(global: &Global, args: Args) -> Result<(), CommandError> {
     let mut client = RoutesClient::new(crate::cmd::controller(global).await?);
     let request = RenewCertificatesRequest { hosts: args.hosts, all: args.all };
     let hosts = client.renew_certificates(request).await?.into_inner().hosts;
@@ -54,7 +54,7 @@ pub(super) async fn renew(global: &Global, args: Args) -> Result<(), CommandErro
         Some((host, status)) => {
             let text = format!("cannot renew the certificate of {host} now: {}", status.error);
             Err(CommandError::new(Kind::NotConverged, text)
-                .hint("the cluster keeps trying; see:  ctl service routes"))
+                .hint("the cluster keeps trying; see:  ctl route ls"))
         }
         None => Ok(()),
     }
@@ -77,7 +77,7 @@ pub(super) async fn warn(global: &Global) {
             _ => return None,
         };
         let at = time::rfc3339(status.expires_at_ms);
-        Some(format!("the certificate of {host} {what} at {at}; see ctl service routes"))
+        Some(format!("the certificate of {host} {what} at {at}; see ctl route ls"))
     };
     output::warnings(
         &by_host(listed.into_inner().routes).into_iter().filter_map(warning).collect::<Vec<_>>(),

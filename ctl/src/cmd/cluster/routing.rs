@@ -1,4 +1,4 @@
-//! The cluster's settings for routes: `ctl cluster routing`, and their options of `ctl cluster update`.
+//! The cluster's settings for routes: `ctl route settings` and `update`, which `ctl cluster routing` and `update` share.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,10 @@ use crate::output::{self, Format, Row};
 /// One byte more than the controller takes of a file of CAs.
 const MAX_FILE: u64 = (64 << 10) + 1;
 
-/// The settings that can be changed. They belong to the group of options of `ctl cluster update`.
+/// The settings that can be changed. The command that has them defines the group `changes`.
 #[derive(Debug, clap::Args)]
 #[group(skip)]
-pub(super) struct Settings {
+pub struct Settings {
     /// Serve routes only on nodes with this label: KEY or KEY=VALUE; "" for all nodes (initially all)
     #[arg(long, value_name = "LABEL", group = "changes")]
     router_label: Option<String>,
@@ -80,7 +80,7 @@ fn binding(key_id: String, key_file: Option<&Path>) -> Result<ExternalAccountBin
 }
 
 /// Changes the settings that are given, if any.
-pub(super) async fn update(global: &Global, settings: Settings) -> Result<(), CommandError> {
+pub(in crate::cmd) async fn update(global: &Global, settings: Settings) -> Result<(), CommandError> {
     let key_file = settings.acme_eab_key_file.as_deref();
     let request = UpdateRouteSettingsRequest {
         router_label: settings.router_label,
@@ -108,7 +108,7 @@ pub(super) async fn update(global: &Global, settings: Settings) -> Result<(), Co
     if names_directory && matches!(global.output, Format::Table) {
         output::note(&format!(
             "certificates now come from {url}, under its operator's terms of service; valid ones from an earlier \
-             directory stay until they are due\n  to follow them:  ctl service routes"
+             directory stay until they are due\n  to follow them:  ctl route ls"
         ));
     }
     Ok(())
@@ -145,7 +145,7 @@ impl Row for SettingsRow {
 }
 
 /// Shows the settings, or the root certificate of the internal CA.
-pub(super) async fn show(global: &Global, root_certificate: bool) -> Result<(), CommandError> {
+pub(in crate::cmd) async fn show(global: &Global, root_certificate: bool) -> Result<(), CommandError> {
     let mut client = RoutesClient::new(crate::cmd::controller(global).await?);
     let settings = client.get_route_settings(GetRouteSettingsRequest {}).await?.into_inner();
     if !root_certificate {

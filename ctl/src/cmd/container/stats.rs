@@ -31,7 +31,7 @@ const SHORT_ID_LENGTH: usize = 12;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Include containers that are not running
-    #[arg(long, short = 'a', conflicts_with_all = ["type", "since"])]
+    #[arg(long, short = 'a', conflicts_with_all = ["cluster", "type", "since"])]
     all: bool,
     /// Print one sample and exit
     #[arg(long)]
@@ -43,6 +43,9 @@ pub struct Args {
     /// or table TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
+    /// Show the services of the whole cluster instead of the host's containers; --type chooses other objects
+    #[arg(long)]
+    cluster: bool,
     /// Show the cluster's objects of this type instead of the host's containers
     #[arg(long, value_enum)]
     r#type: Option<cluster::Type>,
@@ -70,10 +73,13 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let shape = args.format.clone().unwrap_or(Shape::Plain(global.output));
     let target = Target::from(global);
     let of_cluster = async |cluster| Box::pin(cluster::run(cluster, &args, &shape)).await;
-    if args.r#type.is_some() || args.since.is_some() {
+    if args.cluster || args.r#type.is_some() || args.since.is_some() {
         if let Some(node) = &global.node {
-            return Err(CommandError::new(Kind::Usage, "--node cannot be used with --type or --since")
-                .hint(format!("for the node itself:  ctl stats --type node {node}")));
+            return Err(CommandError::new(
+                Kind::Usage,
+                "--node cannot be used with --cluster, --type or --since",
+            )
+            .hint(format!("for the node itself:  ctl stats --type node {node}")));
         }
         return of_cluster(target.cluster().await?).await;
     }

@@ -11,13 +11,13 @@ use crate::global::Global;
 /// Stop containers: send the stop signal, then SIGKILL after a timeout
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Seconds to wait before sending SIGKILL; -1 waits indefinitely (default: the container's
-    /// --stop-timeout, or 10)
+    /// Time to wait before sending SIGKILL, such as 30 or 2m; -1 waits indefinitely (default: the container's
+    /// --stop-timeout, or 10s)
     #[arg(
         long = "timeout",
         short = 't',
         alias = "time",
-        value_name = "SECONDS",
+        value_name = "DURATION",
         value_parser = seconds,
         allow_negative_numbers = true
     )]
@@ -41,7 +41,9 @@ impl Args {
 }
 
 fn seconds(text: &str) -> Result<i64, String> {
-    text.parse().map_err(|_| format!("{text:?} is not a number of seconds; use -1 to wait without a timeout"))
+    text.parse().or_else(|_| container_spec::notation::seconds(text)).map_err(|_| {
+        format!("{text:?} is not a number of seconds or a duration such as 2m; -1 waits indefinitely")
+    })
 }
 
 /// Stops each container; one that does not run is stopped already.

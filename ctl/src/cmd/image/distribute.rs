@@ -15,7 +15,7 @@ use crate::output::{self, Format};
 pub struct Args {
     /// Image name or ID
     image: String,
-    /// How many nodes keep it; other nodes get it from them when they need it
+    /// How many nodes keep it in all: with 2, two nodes have the data; other nodes get it from them when they need it
     #[arg(long, value_name = "NUMBER", default_value_t = ship::DEFAULT_COPIES)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     copies: u16,

@@ -45,6 +45,18 @@ pub(crate) async fn list(global: &Global, filters: Vec<Filter>) -> Result<Vec<Ne
     Ok(networks)
 }
 
+/// The cluster's networks that fit, by name.
+pub(super) async fn list_overlays(
+    global: &Global,
+    filters: Vec<Filter>,
+) -> Result<Vec<Network>, CommandError> {
+    crate::cmd::check_no_node(global)?;
+    let mut control = crate::cmd::control(global).await?;
+    let mut networks = control.list_networks(ListNetworksRequest { filters }).await?.into_inner().networks;
+    networks.sort_by(|one, other| name(one).cmp(name(other)));
+    Ok(networks)
+}
+
 async fn of_host(global: &Global, request: ListNetworksRequest) -> Result<Vec<Network>, CommandError> {
     Ok(host(global).await?.list_networks(request).await?.into_inner().networks)
 }

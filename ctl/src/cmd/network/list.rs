@@ -11,6 +11,9 @@ use crate::output::{self, rows::NetworkRow};
 /// List networks
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    /// List only the networks of the whole cluster, without those of this host
+    #[arg(long, conflicts_with = "node")]
+    cluster: bool,
     /// Print only IDs
     #[arg(long, short = 'q')]
     quiet: bool,
@@ -29,7 +32,10 @@ pub struct Args {
 /// Lists the networks of this host and of the cluster.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let filters = args.filter.into_iter().map(Into::into).collect();
-    let networks = super::cluster::list(global, filters).await?;
+    let networks = match args.cluster {
+        true => super::cluster::list_overlays(global, filters).await?,
+        false => super::cluster::list(global, filters).await?,
+    };
     let rows: Vec<NetworkRow> =
         networks.iter().map(|network| NetworkRow::new(network, args.no_trunc)).collect();
     if args.quiet {

@@ -30,8 +30,9 @@ pub struct Args {
     /// Do not wait for the tasks to move
     #[arg(long, short = 'd')]
     detach: bool,
-    /// Timeout for waiting, in seconds; the drain continues after it expires
-    #[arg(long, default_value_t = 600, value_name = "SECONDS")]
+    /// Timeout for waiting; the drain continues after it expires
+    #[arg(long, default_value = "10m", value_name = "DURATION")]
+    #[arg(value_parser = container_spec::notation::seconds::<u64>)]
     timeout: u64,
     /// Node name or ID
     node: String,

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use proto::v1::{UpdateNodeRequest, node::Availability};
 
 use super::data::{self, Leaving};
-use crate::cmd::container::options::refused::{OfNode, Refused};
+use super::role::{self, Role};
 use crate::cmd::service::spec;
 use crate::error::CommandError;
 use crate::global::Global;
@@ -32,7 +32,7 @@ impl From<May> for Availability {
     }
 }
 
-/// Change the labels or availability of nodes
+/// Change the labels, availability or role of nodes
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Set whether tasks can be scheduled on the nodes
@@ -41,9 +41,9 @@ pub struct Args {
     /// With --availability drain: do not ask before leaving volumes behind
     #[arg(long, short = 'y')]
     yes: bool,
-    /// What Docker knows beyond that.
-    #[command(flatten)]
-    refused: Refused<OfNode>,
+    /// Promote or demote the nodes
+    #[arg(long, value_enum)]
+    role: Option<Role>,
     /// Set a label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = spec::label)]
     label_add: Vec<(String, String)>,
@@ -60,12 +60,11 @@ pub struct Args {
 pub struct Names {
     /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
-    nodes: Vec<String>,
+    pub(super) nodes: Vec<String>,
 }
 
 /// Changes them, one after the other.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    args.refused.check()?;
     for node in args.nodes.iter().filter(|_| args.availability == Some(May::Drain)) {
         data::confirm(global, node, Leaving::Drain, args.yes).await?;
     }
@@ -75,7 +74,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         remove_labels: args.label_rm,
         ..UpdateNodeRequest::default()
     };
-    each(global, args.nodes, change).await
+    each(global, args.nodes, change, args.role).await
 }
 
 /// Gives them no more tasks.
@@ -83,7 +82,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 /// # Errors
 /// As [`run`].
 pub(super) async fn pause(global: &Global, names: Names) -> Result<ExitCode, CommandError> {
-    each(global, names.nodes, make(Availability::Pause)).await
+    each(global, names.nodes, make(Availability::Pause), None).await
 }
 
 /// Lets them have tasks again.
@@ -91,7 +90,7 @@ pub(super) async fn pause(global: &Global, names: Names) -> Result<ExitCode, Com
 /// # Errors
 /// As [`run`].
 pub(super) async fn activate(global: &Global, names: Names) -> Result<ExitCode, CommandError> {
-    each(global, names.nodes, make(Availability::Active)).await
+    each(global, names.nodes, make(Availability::Active), None).await
 }
 
 /// The change to another availability.
@@ -103,11 +102,15 @@ async fn each(
     global: &Global,
     nodes: Vec<String>,
     change: UpdateNodeRequest,
+    role: Option<Role>,
 ) -> Result<ExitCode, CommandError> {
     let mut steer = crate::cmd::steer(global).await?;
     for node in nodes {
         let request = UpdateNodeRequest { node, ..change.clone() };
         let node = steer.update_node(request).await?.into_inner().node.unwrap_or_default();
+        if let Some(role) = role {
+            role::set(global, &node.id, role).await?;
+        }
         output::line(&node.name);
     }
     Ok(ExitCode::SUCCESS)

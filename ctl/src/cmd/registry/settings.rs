@@ -18,7 +18,7 @@ pub struct EnableArgs {
     /// DNS name that leads to the routers, with their HTTPS port unless that is 443; needed the first time
     #[arg(value_name = "HOST[:PORT]")]
     host: Option<String>,
-    /// Nodes that keep each image; a push fails without them [default: 2]
+    /// How many nodes keep each image in all: with 2, two nodes have the data. A push fails without them [default: 2]
     #[arg(long, value_name = "NUMBER")]
     copies: Option<u32>,
     /// Where the certificate comes from, as for a route: acme, internal or secret:CERTIFICATE[:KEY] [default: acme]
@@ -116,7 +116,10 @@ pub(super) fn show(format: Format, settings: &RegistrySettings) {
     let lines = [
         format!("Host:           {}", or(host.clone(), "none (disabled)")),
         format!("Certificate:    {tls}"),
-        format!("Copies:         {copies}"),
+        format!(
+            "Copies:         {copies} (each image is kept on {})",
+            output::rows::node_count(u64::from(*copies))
+        ),
         format!("Cache:          {}", or(cached.join(", "), OFF)),
         format!("Tags kept:      {}", or(keep_tags.iter().map(rule).collect::<Vec<_>>().join(", "), "all")),
         format!("Untagged kept:  {}", Seconds(*keep_untagged_seconds)),

@@ -20,8 +20,9 @@ pub struct Args {
     /// Do not wait for the tasks to be removed
     #[arg(long, short = 'd')]
     detach: bool,
-    /// Timeout for waiting on the tasks, in seconds
-    #[arg(long, default_value_t = 120, value_name = "SECONDS")]
+    /// Timeout for waiting on the tasks
+    #[arg(long, default_value = "2m", value_name = "DURATION")]
+    #[arg(value_parser = container_spec::notation::seconds::<u64>)]
     timeout: u64,
 }
 

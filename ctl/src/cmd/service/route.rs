@@ -1,4 +1,4 @@
-//! Routes of services: `--route` and its relatives, and `ctl service routes`.
+//! Routes of services: `--route` and its relatives, and `ctl route ls` (`ctl service routes`).
 
 use std::process::ExitCode;
 
@@ -79,7 +79,7 @@ impl RouteChanges {
         for removed in &self.route_rm {
             let Some(index) = routes.iter().position(|route| route.same_address(removed)) else {
                 let text = format!("service {} has no route {}", spec.name, removed.address());
-                let hint = format!("to list its routes:  ctl service routes {}", spec.name);
+                let hint = format!("to list its routes:  ctl route ls {}", spec.name);
                 return Err(CommandError::new(Kind::NotFound, text).hint(hint));
             };
             routes.remove(index);
@@ -103,19 +103,24 @@ pub struct Args {
 }
 
 /// Lists routes.
-pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+pub(in crate::cmd) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut client = RoutesClient::new(crate::cmd::controller(global).await?);
     let request = ListRoutesRequest { service: args.service.unwrap_or_default() };
     let routes = client.list_routes(request).await?.into_inner().routes;
     output::list(global.output, &routes.iter().map(RouteRow::from).collect::<Vec<_>>());
     if matches!(global.output, Format::Table) && routes.iter().any(|route| route.lacks_acme_directory) {
-        output::note(
-            "this cluster has no ACME directory, so certificates come from its internal CA, which browsers do not \
-             trust\n  for public certificates:  ctl cluster update --acme-directory letsencrypt\n  \
-             to trust the internal CA:  ctl cluster routing --root-certificate",
-        );
+        note_internal_ca();
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Says why browsers warn of a route's certificate, and what to do about it.
+pub(in crate::cmd) fn note_internal_ca() {
+    output::note(
+        "this cluster has no ACME directory, so certificates come from its internal CA, which browsers do not \
+         trust\n  for public certificates:  ctl route update --acme-directory letsencrypt\n  \
+         to trust the internal CA:  ctl route settings --root-certificate",
+    );
 }
 
 #[cfg(test)]

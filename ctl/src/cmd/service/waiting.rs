@@ -13,8 +13,9 @@ pub(super) struct Waiting {
     /// Do not show progress
     #[arg(long, short = 'q')]
     pub(super) quiet: bool,
-    /// Timeout for waiting for the service to converge, in seconds
-    #[arg(long, default_value_t = 600, value_name = "SECONDS")]
+    /// Timeout for waiting for the service to converge
+    #[arg(long, default_value = "10m", value_name = "DURATION")]
+    #[arg(value_parser = container_spec::notation::seconds::<u64>)]
     timeout: u64,
 }
 

@@ -6,6 +6,7 @@ use ctl_client::Target;
 use ctl_client::deploy::{Plan, Rollout};
 use ctl_client::service::awaits_promotion;
 use ctl_client::{Client, Progress};
+use proto::v1::routes_client::RoutesClient;
 
 use super::show;
 use crate::error::{CommandError, Kind};
@@ -62,6 +63,18 @@ async fn explain_addresses(target: &Target, stack: &proto::v1::Stack) -> Option<
     Some(answer.ok()?.into_inner().warnings)
 }
 
+/// Whether one of its routes has a certificate of the internal CA only because the cluster has no ACME directory.
+async fn lacks_acme_directory(target: &Target, stack: &proto::v1::Stack) -> Result<bool, CommandError> {
+    let specs = stack.services.iter().flat_map(|service| &service.spec);
+    let routed: Vec<&String> = specs.filter(|spec| !spec.routes.is_empty()).map(|spec| &spec.name).collect();
+    if routed.is_empty() {
+        return Ok(false);
+    }
+    let mut client = RoutesClient::new(target.cluster().await?);
+    let routes = client.list_routes(proto::v1::ListRoutesRequest::default()).await?.into_inner().routes;
+    Ok(routes.iter().any(|route| route.lacks_acme_directory && routed.contains(&&route.service)))
+}
+
 /// Waits for a deploy, and shows the stack and the canaries at which it has stopped.
 pub(in crate::cmd) async fn finish(
     target: &Target,
@@ -72,6 +85,9 @@ pub(in crate::cmd) async fn finish(
     let stack = wait(&rollout.stack.clone(), quiet, async |report| rollout.deployed(report).await).await?;
     show::print_stack(format, &stack);
     output::warnings(&explain_addresses(target, &stack).await.unwrap_or_default());
+    if format == Format::Table && !quiet && lacks_acme_directory(target, &stack).await.unwrap_or_default() {
+        crate::cmd::service::route::note_internal_ca();
+    }
     let canaries = stack.services.iter().filter(|service| awaits_promotion(service));
     for name in canaries.filter_map(|service| Some(&service.spec.as_ref()?.name)) {
         crate::cmd::service::note_canary(name);

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::process::ExitCode;
 
 use compose::STACK_LABEL;
-use ctl_client::{deploy, ship};
+use ctl_client::{Target, deploy, ship};
 use proto::v1::volumes_client::VolumesClient;
-use proto::v1::{ClusterVolume, ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest};
+use proto::v1::{ClusterVolume, GetCallerRequest, ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest};
 
 use super::change;
 use crate::cmd::volume::{cluster, records};
@@ -39,6 +39,11 @@ pub struct Args {
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    if args.volumes && is_operator_without_stacks(global).await.unwrap_or_default() {
+        output::warnings(&["volumes will stay: only an admin, or an operator who was given the stack with \
+                            `ctl user stacks`, may remove them"
+            .to_owned()]);
+    }
     let question =
         || format!("This deletes the data in the volumes of {}. Continue?", args.stacks.join(", "));
     if args.volumes && !args.force && !terminal::confirm(&question())? {
@@ -74,6 +79,13 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         output::line(name);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Such a user may remove stacks, but not their data.
+async fn is_operator_without_stacks(global: &Global) -> Result<bool, CommandError> {
+    let mut status = Target::from(global).status().await?;
+    let user = status.get_caller(GetCallerRequest {}).await?.into_inner().user.unwrap_or_default();
+    Ok(user.role == "operator" && !user.tenancy.unwrap_or_default().is_restricted)
 }
 
 /// The images by digest that services use, each after its repository.

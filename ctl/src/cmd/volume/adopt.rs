@@ -14,7 +14,7 @@ use crate::output;
 pub struct Args {
     /// Name of the volume on the node that --node names
     name: String,
-    /// Set an option of the driver cluster, such as size=20g or copies=2
+    /// Set an option of the driver cluster, such as size=20g or copies=2 (on other nodes, so three have the data)
     #[arg(long, value_name = "OPTION", value_parser = super::pair)]
     opt: Vec<(String, String)>,
 }

@@ -22,7 +22,8 @@ pub struct Args {
     /// Set a label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = super::pair)]
     label: Vec<(String, String)>,
-    /// Set a driver option: type=, device= and o= as for `mount`, or size=; cluster also has copies=, every= and on-loss=
+    /// Set a driver option: type=, device= and o= as for `mount`, or size=; cluster also has copies=, every= and
+    /// on-loss=. Copies are on other nodes: with copies=2, three nodes have the data
     #[arg(long, visible_alias = "option", value_name = "OPTION", value_parser = super::pair)]
     opt: Vec<(String, String)>,
     #[command(flatten)]

@@ -16,6 +16,8 @@ use crate::output::time;
 /// Show details of volumes as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    #[command(flatten)]
+    scope: super::Scope,
     /// Volume names
     #[arg(required = true)]
     volumes: Vec<String>,
@@ -26,7 +28,7 @@ pub struct Args {
 
 /// Prints each volume.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    if super::means_cluster(global)? {
+    if args.scope.is_cluster(global)? {
         let rows =
             futures::future::try_join_all(args.volumes.into_iter().map(|name| of_cluster(global, name)))
                 .await?;

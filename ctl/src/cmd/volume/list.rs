@@ -6,7 +6,6 @@ use std::process::ExitCode;
 use proto::v1::{ListNodesRequest, ListVolumesRequest, Node, Volume, node::Status};
 
 use super::{cluster, records};
-use crate::cmd::container::refused::{List, Refusal, Refused, switch};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::shape::{self, Shape};
@@ -19,8 +18,8 @@ use crate::output::{
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// List the volumes of every node of the cluster (the default on a machine without an agent)
-    #[arg(long, short = 'A', conflicts_with = "node")]
-    all_nodes: bool,
+    #[arg(long, short = 'A', visible_alias = "all-nodes", conflicts_with = "node")]
+    cluster: bool,
     /// Print only names
     #[arg(long, short = 'q')]
     quiet: bool,
@@ -31,19 +30,6 @@ pub struct Args {
     /// TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
-    #[command(flatten)]
-    refused: Refused<OfList>,
-}
-
-/// Options of `docker volume ls` that are refused.
-#[derive(Debug, Default)]
-struct OfList;
-
-impl List for OfList {
-    const ALL: &'static [Refusal] = &[switch(
-        "cluster",
-        "CSI cluster volumes are not supported; --all-nodes lists the volumes of every node",
-    )];
 }
 
 /// What a volume must be to be shown.
@@ -105,9 +91,8 @@ fn fits(volume: &Volume, filters: &[Filter]) -> bool {
 /// # Errors
 /// When an agent can't be asked; the volumes of the other nodes are listed all the same.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    args.refused.check()?;
     let shape = args.format.clone().unwrap_or(Shape::Plain(global.output));
-    if args.all_nodes || super::means_cluster(global)? {
+    if args.cluster || super::means_cluster(global)? {
         return of_cluster(global, &args, &shape).await;
     }
     let shown = of_host(global, &args.filter).await?;

@@ -23,6 +23,8 @@ pub struct Args {
     /// Delete the data at once, instead of keeping it in the trash for a day
     #[arg(long)]
     now: bool,
+    #[command(flatten)]
+    scope: super::Scope,
     /// Volume names
     #[arg(required = true)]
     volumes: Vec<String>,
@@ -30,7 +32,7 @@ pub struct Args {
 
 /// Removes each volume; the first failure ends it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let means_cluster = super::means_cluster(global)?;
+    let means_cluster = args.scope.is_cluster(global)?;
     for name in &args.volumes {
         let removed = if means_cluster {
             of_cluster(global, name, args.now).await

@@ -9,18 +9,43 @@ use proto::v1::{
 
 use super::cluster;
 use crate::cmd::backup;
-use crate::error::CommandError;
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, rows::volume::SnapshotRow};
 
-/// Take a snapshot of a cluster volume, or remove one
+/// Take a snapshot of a cluster volume, or list or remove snapshots
 #[derive(Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
 pub struct Args {
     /// VOLUME@NAME, or a volume alone for a snapshot that is named after the time
-    snapshot: String,
-    /// Remove the snapshot instead
+    #[arg(required = true)]
+    snapshot: Option<String>,
+    /// Remove the snapshot instead (snapshot rm)
     #[arg(long)]
     rm: bool,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+// Their arguments are optional, because `ls` or `rm` alone is the name of a volume.
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// List the snapshots and backups of a cluster volume
+    #[command(override_usage = "ctl volume snapshot ls [OPTIONS] <VOLUME>")]
+    #[command(mut_arg("from", |from| from.requires("volume")))]
+    Ls {
+        /// Volume name
+        volume: Option<String>,
+        #[command(flatten)]
+        place: super::restore::Place,
+    },
+    /// Remove snapshots
+    #[command(override_usage = "ctl volume snapshot rm [OPTIONS] <VOLUME@NAME>...")]
+    Rm {
+        /// Snapshots, as `snapshot ls` shows them
+        #[arg(value_name = "VOLUME@NAME")]
+        snapshots: Vec<String>,
+    },
 }
 
 /// One cluster volume.
@@ -40,15 +65,44 @@ pub struct ListArgs {
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let (volume, mut name) = cluster::split(&args.snapshot);
-    let mut node = cluster::holder(global, &volume).await?;
-    if args.rm {
-        node.remove_snapshot(RemoveSnapshotRequest { volume: volume.clone(), name: name.clone() }).await?;
-    } else {
-        let taken = node.create_snapshot(CreateSnapshotRequest { volume: volume.clone(), name }).await?;
-        name = taken.into_inner().snapshot.unwrap_or_default().name;
+    let take_of = async |volume: &str, hint: &str| {
+        take(global, volume).await.map_err(|error| match error.kind {
+            Kind::NotFound => CommandError::new(error.kind, error.message).hint(hint),
+            _ => error,
+        })
+    };
+    match (args.snapshot, args.command, args.rm) {
+        (Some(snapshot), None, false) => take(global, &snapshot).await,
+        (Some(snapshot), None, true) => remove(global, &[snapshot]).await,
+        (None, Some(Command::Ls { volume: None, .. }), false) => {
+            take_of("ls", "to list snapshots, name their volume:  ctl volume snapshot ls VOLUME").await
+        }
+        (None, Some(Command::Ls { volume: Some(name), place }), false) => {
+            list(global, ListArgs { name, place }).await
+        }
+        (None, Some(Command::Rm { snapshots }), false) if snapshots.is_empty() => {
+            take_of("rm", "to remove a snapshot, name it:  ctl volume snapshot rm VOLUME@NAME").await
+        }
+        (None, Some(Command::Rm { snapshots }), false) => remove(global, &snapshots).await,
+        _ => Err(super::usage("expected VOLUME[@NAME], ls VOLUME or rm VOLUME@NAME")),
     }
-    output::line(&format!("{volume}@{name}"));
+}
+
+async fn take(global: &Global, snapshot: &str) -> Result<ExitCode, CommandError> {
+    let (volume, name) = cluster::split(snapshot);
+    let mut node = cluster::holder(global, &volume).await?;
+    let taken = node.create_snapshot(CreateSnapshotRequest { volume: volume.clone(), name }).await?;
+    output::line(&format!("{volume}@{}", taken.into_inner().snapshot.unwrap_or_default().name));
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn remove(global: &Global, snapshots: &[String]) -> Result<ExitCode, CommandError> {
+    for snapshot in snapshots {
+        let (volume, name) = cluster::split(snapshot);
+        let mut node = cluster::holder(global, &volume).await?;
+        node.remove_snapshot(RemoveSnapshotRequest { volume, name }).await?;
+        output::line(snapshot);
+    }
     Ok(ExitCode::SUCCESS)
 }
 

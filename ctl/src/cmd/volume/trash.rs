@@ -49,9 +49,10 @@ impl Found {
 /// The trash of all nodes, of the one that is named, or of this host if there is no cluster.
 async fn search(global: &Global) -> Result<Vec<Found>, CommandError> {
     let is_of_one_host = global.node.is_some() || cluster::known_if_any(global).await?.is_none();
-    if is_of_one_host {
-        return of_host(global.clone()).await;
-    }
+    if is_of_one_host { of_host(global.clone()).await } else { of_cluster(global).await }
+}
+
+async fn of_cluster(global: &Global) -> Result<Vec<Found>, CommandError> {
     let nodes =
         crate::cmd::control(global).await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let answers =
@@ -85,9 +86,10 @@ fn missing(what: &str) -> CommandError {
         .hint("see what it has:  ctl volume trash")
 }
 
-pub(super) async fn list(global: &Global) -> Result<ExitCode, CommandError> {
+pub(super) async fn list(global: &Global, scope: super::Scope) -> Result<ExitCode, CommandError> {
+    let found = if scope.is_cluster(global)? { of_cluster(global).await? } else { search(global).await? };
     let row = |found: &Found| TrashRow::new(found.there.node.as_deref().unwrap_or_default(), &found.entry);
-    output::list(global.output, &search(global).await?.iter().map(row).collect::<Vec<_>>());
+    output::list(global.output, &found.iter().map(row).collect::<Vec<_>>());
     Ok(ExitCode::SUCCESS)
 }
 

@@ -6,10 +6,10 @@ use super::steps::STEPS;
 
 /// The last words of commands that change nothing.
 const READ_ONLY_VERBS: &str = "can completion dashboard df diff docker-env du events explain export history images info inspect logs ls plan port ps \
-                     requests revisions routes runs save services show snapshots stats status support tags top trash version wait";
+                     requests revisions routes runs save services settings show snapshots stats status support tags top trash version wait";
 
 /// A reason, and the commands that it holds for.
-const LEFT_OUT: [(&str, &str); 11] = [
+const LEFT_OUT: [(&str, &str); 12] = [
     (
         "they have a node run `deploy`, which the drill gives itself",
         "stack follow, stack sync, stack unfollow",
@@ -19,6 +19,7 @@ const LEFT_OUT: [(&str, &str); 11] = [
         "they change only the client's own files",
         "context import, context rm, context update, context use, login, logout",
     ),
+    ("it deletes an earlier state that its user names, and no current data", "volume snapshot rm"),
     ("they pass a connection through", "container attach, container port-forward, system dial-stdio"),
     ("they are other names of `run` and `exec`", "container exec, container run"),
     (
@@ -27,7 +28,7 @@ const LEFT_OUT: [(&str, &str); 11] = [
     ),
     (
         "they need several controllers, which the simulator has",
-        "controller demote, controller promote, controller rm",
+        "controller demote, controller promote, controller rm, node demote, node promote",
     ),
     (
         "they are for standalone containers, whose volumes the cluster does not know",
@@ -50,7 +51,7 @@ const LEFT_OUT: [(&str, &str); 11] = [
     (
         "they change networks, routes and configs, which no volume or backup depends on",
         "cluster floating-address, cluster renew-certificates, cluster routing, config create, config rm, \
-         config update, network connect, network create, network disconnect, network rm",
+         config update, network connect, network create, network disconnect, network rm, route renew, route update",
     ),
 ];
 

@@ -13,11 +13,11 @@ pub(in crate::cmd) fn invalid(error: &Invalid) -> CommandError {
     CommandError::new(Kind::Invalid, error.to_string())
 }
 
-/// Reads a number of seconds; -1 is more than anybody waits for.
+/// Reads seconds or a duration; -1 is more than anybody waits for.
 pub(super) fn grace(text: &str) -> Result<u32, String> {
     match text {
         "-1" => Ok(u32::MAX),
-        _ => text.parse().map_err(|_| format!("{text:?} is not a number of seconds; -1 never kills")),
+        _ => container_spec::notation::seconds(text).map_err(|why| format!("{why}; -1 never kills")),
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
     #[test]
     fn a_grace_period_may_have_no_end() {
         assert_eq!((grace("7"), grace("-1")), (Ok(7), Ok(u32::MAX)));
-        assert!(grace("-2").is_err() && grace("").is_err() && grace("1s").is_err());
+        assert!(grace("-2").is_err() && grace("").is_err() && grace("1x").is_err());
     }
 
     #[test]

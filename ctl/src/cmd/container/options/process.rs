@@ -32,8 +32,8 @@ pub(in crate::cmd::container) struct Process {
     /// Override the image's entrypoint
     #[arg(long)]
     entrypoint: Option<String>,
-    /// Seconds to wait for the container to stop before killing it (default 10); -1 waits indefinitely
-    #[arg(long, value_name = "SECONDS", value_parser = notation::grace, allow_hyphen_values = true)]
+    /// Time to wait for the container to stop before killing it, such as 30 or 2m (default 10s); -1 waits indefinitely
+    #[arg(long, value_name = "DURATION", value_parser = notation::grace, allow_hyphen_values = true)]
     stop_timeout: Option<u32>,
     /// Set a label: KEY=VALUE
     #[arg(long, short = 'l', value_parser = spec::label)]

@@ -158,17 +158,6 @@ impl List for OfInspect {
     )];
 }
 
-/// Of `node update`.
-#[derive(Debug, Clone, Default)]
-pub(in crate::cmd) struct OfNode;
-
-impl List for OfNode {
-    const ALL: &'static [Refusal] = &[valued(
-        "role",
-        "controllers are not nodes: `controller join` adds one, and `ctl controller promote` lets it vote",
-    )];
-}
-
 /// Of `secret create` and `config create`.
 #[derive(Debug, Clone, Default)]
 pub(in crate::cmd) struct OfFile;
@@ -269,7 +258,6 @@ mod tests {
         each_says_why::<OfService>();
         each_says_why::<OfServiceLogs>();
         each_says_why::<OfInspect>();
-        each_says_why::<OfNode>();
         each_says_why::<OfFile>();
     }
 
