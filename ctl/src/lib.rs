@@ -34,6 +34,12 @@ use clap::{CommandFactory, FromArgMatches};
 pub use ctl_client::{context, error, platform, ssh};
 use tracing::Instrument;
 
+/// Which of its two names the client was started by.
+pub fn program_name() -> &'static str {
+    let program = std::path::PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    if program.file_stem().is_some_and(|name| name == "roadstead") { "roadstead" } else { "ctl" }
+}
+
 /// Runs the command line of this process and returns its exit code.
 pub fn run() -> ExitCode {
     let line: Vec<_> = std::env::args_os().collect();

@@ -27,6 +27,8 @@ pub struct Destination {
     user: Option<String>,
     host: String,
     port: Option<u16>,
+    /// Commands run on this machine, without `ssh`.
+    is_local: bool,
 }
 
 impl FromStr for Destination {
@@ -54,12 +56,15 @@ impl FromStr for Destination {
         if !(is_name(host) || is_ipv6(host)) || !user.is_none_or(is_name) {
             return Err(wrong().into());
         }
-        Ok(Self { user: user.map(str::to_owned), host: host.to_owned(), port })
+        Ok(Self { user: user.map(str::to_owned), host: host.to_owned(), port, is_local: false })
     }
 }
 
 impl fmt::Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_local {
+            return f.write_str(&self.host);
+        }
         f.write_str(SCHEME)?;
         if let Some(user) = &self.user {
             write!(f, "{user}@")?;
@@ -81,16 +86,24 @@ pub fn as_root(words: &str) -> String {
 }
 
 impl Destination {
+    /// The Linux machine that this program runs on. It needs no login.
+    pub fn this_host() -> Self {
+        Self { user: None, host: "this host".to_owned(), port: None, is_local: true }
+    }
+
     /// The host's name or address.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// Starts a command line there, in the user's login shell.
-    ///
-    /// # Errors
-    /// When `ssh` cannot be started.
-    pub fn start(&self, line: &str) -> Result<Session, CommandError> {
+    /// A command that runs its next argument there.
+    fn shell(&self) -> Command {
+        if self.is_local {
+            // As on another host, Ctrl-C must not reach a package manager at work.
+            let mut command = Command::new("setsid");
+            command.args(["sh", "-c"]);
+            return command;
+        }
         let mut command = Command::new("ssh");
         // No terminal and no forwarded ports, whatever is configured for interactive logins.
         command.args(["-T", "-o", "ClearAllForwardings=yes", "-o", "RemoteCommand=none"]);
@@ -101,7 +114,17 @@ impl Destination {
         if let Some(port) = self.port {
             command.args(["-p", &port.to_string()]);
         }
-        command.args(["--", &self.host, line]).kill_on_drop(true);
+        command.args(["--", &self.host]);
+        command
+    }
+
+    /// Starts a command line there, in the user's login shell.
+    ///
+    /// # Errors
+    /// When `ssh` cannot be started.
+    pub fn start(&self, line: &str) -> Result<Session, CommandError> {
+        let mut command = self.shell();
+        command.arg(line).kill_on_drop(true);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|error| {
             CommandError::new(Kind::Environment, format!("cannot run ssh: {error}"))

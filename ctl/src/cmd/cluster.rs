@@ -1,13 +1,14 @@
 //! `ctl cluster`: what the cluster is, and tokens to join it.
 
 mod backup;
-mod certificates;
+pub(super) mod certificates;
 mod encryption;
 mod floating;
 mod lock;
 mod membership;
 mod rotation;
-mod routing;
+pub(super) mod routing;
+mod upgrade;
 
 use std::process::ExitCode;
 
@@ -44,12 +45,17 @@ pub enum Command {
         /// Role of the host that joins with the token
         #[arg(long, default_value = "agent", value_parser = ["agent", "controller"])]
         role: String,
-        /// Seconds until the token expires
-        #[arg(long, default_value_t = 3600, value_name = "SECONDS")]
+        /// Time until the token expires
+        #[arg(long, default_value = "1h", value_name = "DURATION")]
+        #[arg(value_parser = container_spec::notation::seconds::<u64>)]
         ttl: u64,
     },
     /// Change the cluster's settings
     Update(Box<Changes>),
+    /// Upgrade all hosts over ssh: one at a time, controllers first, after a backup
+    Upgrade(Box<upgrade::Args>),
+    /// Unlock the controller of this manager after a restart; reads the unlock key from standard input
+    Unlock,
     /// Show the unlock key that controllers need at startup when autolock is enabled
     UnlockKey {
         /// Replace the unlock key with a new one
@@ -197,6 +203,8 @@ struct Token {
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Init(args) => membership::init(global, args).await?,
+        Command::Upgrade(args) => return Box::pin(upgrade::run(global, *args)).await,
+        Command::Unlock => lock::unlock(global).await?,
         Command::Join(args) => return membership::join(global, args).await,
         Command::Leave { force } => membership::leave(global, force).await?,
         Command::Backup(args) => backup::run(global, args).await?,

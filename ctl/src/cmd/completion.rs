@@ -31,9 +31,10 @@ pub(crate) const VARIABLE: &str = "ROADSTEAD_COMPLETE";
 
 /// The script that makes a shell ask.
 pub(crate) fn script(shell: &str) -> std::io::Result<Vec<u8>> {
+    let name = crate::program_name();
     let mut script = Vec::new();
     match Shells::builtins().completer(shell) {
-        Some(shell) => shell.write_registration(VARIABLE, "ctl", "ctl", "ctl", &mut script)?,
+        Some(shell) => shell.write_registration(VARIABLE, name, name, name, &mut script)?,
         None => return Err(std::io::ErrorKind::NotFound.into()),
     }
     Ok(script)

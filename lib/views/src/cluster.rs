@@ -50,8 +50,7 @@ impl Named for NodeRow {
             ("Hostname", "HOSTNAME", self.name.clone().into()),
             ("Status", "STATUS", capital(self.status).into()),
             ("Availability", "AVAILABILITY", capital(self.availability).into()),
-            // Controllers are no nodes.
-            ("ManagerStatus", "MANAGER STATUS", "".into()),
+            ("ManagerStatus", "MANAGER STATUS", capital(self.manager_status).into()),
             ("Self", "SELF", false.into()),
             ("EngineVersion", "ENGINE VERSION", self.version.clone().into()),
         ]
@@ -102,5 +101,8 @@ mod tests {
         assert_eq!(of("CurrentState"), Some("Running 60s ago".into()));
         let node = v1::Node { status: v1::node::Status::Ready.into(), ..v1::Node::default() };
         assert_eq!(NodeRow::from(&node).fields()[2].2, "Ready");
+        let manager = Some(v1::ManagerStatus { is_leader: true, ..v1::ManagerStatus::default() });
+        assert_eq!(NodeRow::from(&node).fields()[4].2, "");
+        assert_eq!(NodeRow::from(&v1::Node { manager, ..node }).fields()[4].2, "Leader");
     }
 }

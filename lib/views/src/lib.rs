@@ -352,6 +352,8 @@ pub struct NodeRow {
     reserved_memory_bytes: u64,
     version: String,
     kernel: String,
+    /// Empty for a worker.
+    manager_status: &'static str,
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a number of cores needs no 53 bits")]
@@ -385,6 +387,12 @@ impl From<&v1::Node> for NodeRow {
             reserved_memory_bytes: reserved.memory_bytes,
             version: node.agent_version.clone(),
             kernel: node.kernel.clone(),
+            manager_status: node.manager.as_ref().map_or("", |manager| match manager.is_reachable {
+                _ if manager.is_leader => "leader",
+                Some(true) => "reachable",
+                Some(false) => "unreachable",
+                None => "unknown",
+            }),
         }
     }
 }

@@ -20,7 +20,7 @@ Copy [compose.schema.json](compose.schema.json) beside your Compose file. Editor
 ```
 
 In CI, run `check-jsonschema --schemafile compose.schema.json compose.yaml`. The schema checks names and types inside the keys on this page, and lets
-all other keys pass. `ctl deploy --dry-run` checks the whole file.";
+all other keys pass. `ctl stack plan` checks the whole file.";
 
 const ROUTE_MERGING: &str = "\
 Keys may have `-` for `_`, as in the string form. An override file or `extends` merges a mapping into a mapping, key by key, and appends a list to

@@ -308,6 +308,11 @@ const EXAMPLES: &[Examples] = &[
          ctl cluster backup --passphrase-file passphrase.txt --keep 14 /srv/backups",
     ),
     of(
+        &["cluster upgrade"],
+        "# Check all hosts, and show their order
+         ctl cluster upgrade --packages release/ --dry-run",
+    ),
+    of(
         &["context create"],
         "# Reach a cluster through ssh, and make it the default
          ctl context create prod ssh://root@192.0.2.1

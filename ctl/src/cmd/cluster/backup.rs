@@ -19,13 +19,13 @@ const NAME: (&str, &str) = ("cluster-", ".backup");
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// File to write, or a directory in which to create a timestamped file
-    file: PathBuf,
+    pub(super) file: PathBuf,
     /// Keep only this many of the newest backups in the directory
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
-    keep: Option<u16>,
+    pub(super) keep: Option<u16>,
     /// File containing the passphrase; the backup cannot be restored without it
     #[arg(long, value_name = "FILE")]
-    passphrase_file: PathBuf,
+    pub(super) passphrase_file: PathBuf,
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError> {

@@ -1,13 +1,17 @@
-//! `ctl cluster update --autolock` and `ctl cluster unlock-key`: whether the cluster's keys are locked on the disks of its
+//! `ctl cluster update --autolock`, `unlock-key` and `unlock`: whether the cluster's keys are locked on the disks of its
 //! controllers, and the key that opens them.
 
 use proto::v1::key_lock_client::KeyLockClient;
-use proto::v1::{LockKeysRequest, ShowUnlockKeyRequest};
+use proto::v1::local_cluster_client::LocalClusterClient;
+use proto::v1::{LockKeysRequest, ShowUnlockKeyRequest, UnlockClusterRequest};
 use serde::Serialize;
 
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format};
+use crate::terminal;
+
+const MAX_KEY_BYTES: u64 = 4096;
 
 #[derive(Debug, Serialize)]
 struct Key {
@@ -28,6 +32,33 @@ pub(super) async fn lock(global: &Global, locked: bool) -> Result<(), CommandErr
         output::note("controllers start without a key from now on");
     }
     Ok(())
+}
+
+/// Gives the key to the controller that this host's agent runs.
+pub(super) async fn unlock(global: &Global) -> Result<(), CommandError> {
+    let mut agent = LocalClusterClient::new(crate::cmd::host(global).await?);
+    let key = if terminal::stdin_is_terminal() {
+        terminal::ask_secretly("Unlock key: ")?
+    } else {
+        let read = ctl_client::input::read_or_stdin("-".as_ref(), MAX_KEY_BYTES);
+        let bytes =
+            read.map_err(|error| crate::cmd::usage(format!("cannot read the unlock key: {error}")))?;
+        String::from_utf8_lossy(&bytes).into_owned()
+    };
+    let unlock_key = key.trim_start_matches('\u{feff}').trim().to_owned();
+    agent.unlock_cluster(UnlockClusterRequest { unlock_key }).await?;
+    Ok(())
+}
+
+/// Whether a controller that restarts needs the key.
+pub(super) async fn is_enabled(global: &Global) -> Result<bool, CommandError> {
+    Ok(!client(global)
+        .await?
+        .show_unlock_key(ShowUnlockKeyRequest {})
+        .await?
+        .into_inner()
+        .unlock_key
+        .is_empty())
 }
 
 /// Shows the key, or puts a new one in its place.

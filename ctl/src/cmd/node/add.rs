@@ -1,6 +1,5 @@
 //! `ctl node add`: checks a host over ssh, installs the agent, and joins it.
 
-mod packages;
 mod plan;
 
 use std::path::PathBuf;
@@ -11,11 +10,11 @@ use proto::v1::{
     CreateJoinTokenRequest, GetClusterRequest, ListControllersRequest, ListNodesRequest, Node,
     RemoveNodeRequest, UpdateNodeRequest, node::Status,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::plan::{Known, Plan};
-use super::host::{self, Facts, SSH_LABEL, Script};
+use super::host::{self, Facts, SSH_LABEL, Script, packages};
 use crate::client::Control;
 use crate::cmd::service::spec;
 use crate::error::{CommandError, Kind};
@@ -50,8 +49,9 @@ pub struct Args {
     /// Check the host and show what would be done, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Seconds to wait for the installed agent to join, and then to become ready
-    #[arg(long, default_value_t = 120, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    /// Time to wait for the installed agent to join, and then to become ready
+    #[arg(long, default_value = "2m", value_name = "DURATION")]
+    #[arg(value_parser = |text: &str| container_spec::notation::seconds_in::<u64>(text, 1..=3600))]
     timeout: u64,
 }
 
@@ -186,11 +186,10 @@ impl Attempt<'_> {
     async fn run(mut self) -> Result<String, CommandError> {
         let mut interrupt = Signal::Interrupt.listen()?;
         let mut terminate = Signal::Terminate.listen()?;
-        let sizes: Vec<String> = self.plan.packages.iter().map(|package| package.size.to_string()).collect();
         let is_archive = self.plan.packages.iter().any(packages::Package::is_archive);
         let variables = [
             ("format", if is_archive { "archive" } else { "deb" }),
-            ("sizes", &*sizes.join(" ")),
+            ("sizes", &*packages::sizes(&self.plan.packages)),
             ("controller", &self.plan.controller),
             ("name", &self.plan.name),
             ("timeout", &self.args.timeout.to_string()),
@@ -226,18 +225,8 @@ impl Attempt<'_> {
 
     /// The node's name; none if the script has ended early, which then says why.
     async fn steps(&mut self, session: &mut Session) -> Result<Option<String>, CommandError> {
-        for package in &self.plan.packages {
-            let file = tokio::fs::File::open(&package.path).await.map_err(|error| {
-                CommandError::new(
-                    Kind::Environment,
-                    format!("cannot read {}: {error}", package.path.display()),
-                )
-            })?;
-            if tokio::io::copy(&mut file.take(package.size), &mut session.input).await.ok()
-                != Some(package.size)
-            {
-                return Ok(None);
-            }
+        if !packages::send(&self.plan.packages, session).await? {
+            return Ok(None);
         }
         let Some(installed) = Facts::until(session, "installed").await else { return Ok(None) };
         output::warnings(installed.all("warning"));

@@ -5,7 +5,7 @@ use proto::v1::{
 };
 
 use super::data::{self, Leaving};
-use super::host::{self, Facts, SSH_LABEL, Script};
+use super::host::{self, Facts, Script};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::ssh::Destination;
@@ -33,16 +33,14 @@ pub(super) struct Options {
     /// Do not ask before volumes leave the cluster, or --uninstall deletes data
     #[arg(long, short = 'y')]
     pub(super) yes: bool,
-    /// With --uninstall: seconds to wait for the drain
-    #[arg(long, requires = "uninstall", default_value_t = 600, value_name = "SECONDS")]
+    /// With --uninstall: time to wait for the drain
+    #[arg(long, requires = "uninstall", default_value = "10m", value_name = "DURATION")]
+    #[arg(value_parser = container_spec::notation::seconds::<u64>)]
     timeout: u64,
 }
 
-/// Where `node add` logged in. A node can set labels on itself, and does not get to choose where its administrator
-/// logs in.
 fn recorded(node: &Node) -> Result<Destination, CommandError> {
-    let label = node.labels.get(SSH_LABEL).filter(|label| node.agent_labels.get(SSH_LABEL) != Some(label));
-    let label = label.ok_or_else(|| "it was not added with `ctl node add`".to_owned());
+    let label = host::recorded_login(node).ok_or_else(|| "it was not added with `ctl node add`".to_owned());
     label.and_then(|label| Ok(label.parse()?)).map_err(|why| {
         CommandError::new(Kind::Usage, format!("cannot tell how to log in to node {}: {why}", node.name))
             .hint("name its host with:  --ssh [USER@]HOST")
@@ -141,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_label_that_the_node_set_itself_is_not_followed() {
-        let labels = |value: &str| [(SSH_LABEL.to_owned(), value.to_owned())].into();
+        let labels = |value: &str| [(host::SSH_LABEL.to_owned(), value.to_owned())].into();
         let mut node = Node { labels: labels("ssh://root@n1"), ..Node::default() };
         assert!(recorded(&node).is_ok());
         node.agent_labels = labels("ssh://root@n1");

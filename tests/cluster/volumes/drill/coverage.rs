@@ -24,7 +24,7 @@ const LEFT_OUT: [(&str, &str); 12] = [
     ("they are other names of `run` and `exec`", "container exec, container run"),
     (
         "they install programs on a host; the drill starts and reinstalls its nodes itself",
-        "cluster init, cluster join, cluster leave, dev, node add",
+        "cluster init, cluster join, cluster leave, cluster upgrade, dev, node add",
     ),
     (
         "they need several controllers, which the simulator has",
@@ -44,7 +44,7 @@ const LEFT_OUT: [(&str, &str); 12] = [
     (
         "they change who may connect or is alerted, which no volume or backup depends on",
         "alert delay, alert receiver add, alert receiver rm, alert silence, alert test, alert unsilence, \
-         cluster rotate-root, cluster unlock-key, registry token create, registry token rm, user allow, \
+         cluster rotate-root, cluster unlock, cluster unlock-key, registry token create, registry token rm, user allow, \
          user docker-socket, user rekey, user renew, user rm, user role, user stacks, user quota, user trust, \
          issuer add, issuer rm, context login, context logout",
     ),

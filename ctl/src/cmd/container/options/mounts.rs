@@ -23,7 +23,7 @@ pub(super) struct Mounts {
     /// Mount a tmpfs (in-memory file system): TARGET[:OPTIONS]
     #[arg(long, value_name = "TARGET")]
     tmpfs: Vec<String>,
-    /// Driver for volumes created by --volume; only local is supported
+    /// Driver for volumes created by --volume: local (the default), or a volume plugin
     #[arg(long, value_name = "DRIVER", default_value = "", hide_default_value = true)]
     volume_driver: String,
     /// Make the container's root file system read-only

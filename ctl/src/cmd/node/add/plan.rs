@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use proto::v1::Node;
 
-use super::packages::{self, Package};
 use crate::cmd::node::host::Facts;
+use crate::cmd::node::host::packages::{self, Package};
 
 const OLDEST_KERNEL: (u32, u32) = (5, 10);
 const MIN_FREE_KIB: u64 = 1 << 20;

@@ -10,6 +10,17 @@ echo
 say() { printf '@%s\n' "$*"; }
 is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
 apt_get() { apt-get -qq -y -o DPkg::Lock::Timeout=120 -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confold "$@" </dev/null; }
+fail() { echo "$*" >&2; exit 1; }
+# Shows the output of a command only if it fails. Needs a directory in $work.
+quietly() { "$@" >"$work/log" 2>&1 || { tail -n 15 "$work/log" >&2; return 1; }; }
+# receive SIZE FILE
+receive() { head -c "$1" >"$2" && [ "$(stat -c %s "$2")" = "$1" ] || fail "a package did not arrive completely"; }
+
+lock_host() {
+    # Locking a directory that exists anyway leaves no file behind.
+    exec 9</run/systemd/system
+    flock -n 9 || fail "another \`ctl node add\` or \`ctl cluster upgrade\` is at work on this host"
+}
 
 # How the agent was installed; fails if it was not.
 installed_as() {

@@ -9,9 +9,6 @@ work=/run/roadstead-node-add
 dropin=/run/systemd/system/$unit.d/node-add.conf
 added=() packages='' unpacked='' touched='' committed=''
 
-fail() { echo "$*" >&2; exit 1; }
-# Shows the output of a command only if it fails.
-quietly() { "$@" >"$work/log" 2>&1 || { tail -n 15 "$work/log" >&2; return 1; }; }
 node_id() { identity | sed -n 's/.*"node_id":"\([^"]*\)".*/\1/p'; }
 
 remember() {
@@ -21,9 +18,6 @@ remember() {
     if [ -e "$data" ] || [ -e /etc/roadstead/agent.conf ]; then removal=remove; else removal=purge; fi
     [ ! -d "$data/identity" ] || cp -a "$data/identity" "$work/identity" || exit
 }
-
-# receive SIZE FILE
-receive() { head -c "$1" >"$2" && [ "$(stat -c %s "$2")" = "$1" ] || fail "a package did not arrive completely"; }
 
 install_archive() {
     receive "$sizes" "$packages/archive"
@@ -118,9 +112,7 @@ finish() {
 
 main() {
     trap '' HUP PIPE
-    # Locking a directory that exists anyway leaves no file behind.
-    exec 9</run/systemd/system
-    flock -n 9 || fail "another \`ctl node add\` is at work on this host"
+    lock_host
     rm -rf "$work" && mkdir -m 700 "$work" || exit
     trap finish EXIT
     remember
