@@ -47,7 +47,7 @@ use crate::config::Config;
 use crate::docker::{self, DockerSockets};
 use crate::failure::Failure;
 use crate::membership::ClusterFeatures;
-use crate::preflight;
+use crate::{data_format, preflight};
 
 /// Runs the agent until it is told to end.
 pub async fn run(config: Config) -> Result<(), Failure> {
@@ -59,6 +59,8 @@ pub async fn run(config: Config) -> Result<(), Failure> {
 }
 
 async fn until_told(mut config: Config) -> Result<(), Failure> {
+    // The lines below read and write the directory before it is locked.
+    data_format::check(&config.data_dir).map_err(preflight::Obstacle::from)?;
     let files = Files::new(&config.membership());
     if files.has_left(config.token.as_ref()) {
         config.join = None;

@@ -8,6 +8,7 @@
 pub mod cluster;
 pub mod config;
 pub mod daemon;
+pub mod data_format;
 pub mod docker;
 pub mod failure;
 pub mod halt;

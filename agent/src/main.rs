@@ -24,6 +24,7 @@
 //! | 17 | the cluster refused this node, or is not the token's |
 //! | 18 | the container engine cannot run here |
 //! | 19 | the node's API cannot be served |
+//! | 20 | the data directory has the format of a newer agent |
 #![forbid(unsafe_code)]
 
 use std::io::Write;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use agent_engine::CgroupLayout;
 
 use crate::config::Config;
-use crate::rootless;
+use crate::{data_format, rootless};
 
 /// A reason why the agent cannot run on this host.
 #[derive(Debug, thiserror::Error)]
@@ -22,6 +22,9 @@ pub enum Obstacle {
     /// Its layers and its files' owners mean something else to root.
     #[error("{} holds the data of a rootless agent; run as its owner, or choose another --data-dir", .0.display())]
     RootlessData(PathBuf),
+    /// A newer agent has used the data directory.
+    #[error(transparent)]
+    DataFormat(#[from] data_format::Error),
     /// Images are stacked with it.
     #[error("this kernel has no overlayfs; load it with `modprobe overlay`, or use a kernel that has it")]
     NoOverlay,
@@ -70,6 +73,7 @@ impl Obstacle {
             Self::NotWritable { .. } | Self::RootlessData(_) => 13,
             Self::InUse { .. } => 14,
             Self::Listen { .. } => 15,
+            Self::DataFormat(_) => 20,
         }
     }
 }
@@ -98,6 +102,8 @@ pub fn check(config: &Config, listen: Option<SocketAddr>) -> Result<Held, Obstac
         take(&config.data_dir, "data directory", "--data-dir")?,
         take(&config.run_dir, "run directory", "--run-dir")?,
     ];
+    data_format::check(&config.data_dir)?;
+    data_format::record(&config.data_dir);
     Ok(Held { locks, listener })
 }
 

@@ -41,6 +41,23 @@ async fn a_second_agent_on_the_same_directories_is_refused() {
 }
 
 #[test]
+fn the_data_of_a_newer_agent_is_refused_and_left_alone() {
+    let home = tempfile::tempdir().unwrap();
+    let data = home.path().join("data");
+    std::fs::create_dir(&data).unwrap();
+    std::fs::write(data.join("format"), "99\n7.1.0\n").unwrap();
+    let (code, said) = refused(command(home.path()));
+    assert_eq!(code, 20, "{said}");
+    one_line(&said, &["format 99", "Install version 7.1.0 or later"]);
+    assert_eq!(std::fs::read_dir(&data).unwrap().count(), 1);
+
+    let mut shutdown = command(home.path());
+    shutdown.arg("shutdown");
+    assert_eq!(refused(shutdown).0, 20);
+    assert_eq!(std::fs::read_to_string(data.join("format")).unwrap(), "99\n7.1.0\n");
+}
+
+#[test]
 fn a_run_directory_that_cannot_be_written_is_named() {
     let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("run"), "a file").unwrap();
