@@ -23,7 +23,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // A cross build has its own linker, and perhaps its own standard library.
     if env::var("TARGET")? != env::var("HOST")? {
         rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
-        rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS")?.split('\x1f').filter(|flag| !flag.is_empty()));
+        // Unlike the agent, this program is not position-independent.
+        let applies = |flag: &&str| !["", "-Clink-arg=-pie"].contains(flag);
+        rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS")?.split('\x1f').filter(applies));
     }
     let status = rustc.status()?;
     if !status.success() {
