@@ -78,12 +78,14 @@ id roadstead-manager >/dev/null 2>&1 ||
 %dir /etc/roadstead
 %config(noreplace) /etc/roadstead/agent.conf
 /usr/bin/agent
+/usr/bin/roadstead-agent
 /usr/bin/agent-oci
 /usr/libexec/roadstead
 %{units}/roadstead-agent.service
 %{units}/roadstead-containers.service
 /usr/lib/systemd/user/roadstead-agent.service
 /usr/share/man/man1/agent*
+/usr/share/man/man1/roadstead-agent.1.gz
 /usr/share/doc/roadstead-agent
 /usr/share/roadstead-agent
 %license /usr/share/licenses/roadstead-agent
@@ -92,14 +94,18 @@ id roadstead-manager >/dev/null 2>&1 ||
 %dir /etc/roadstead
 %config(noreplace) /etc/roadstead/controller.conf
 /usr/bin/controller
+/usr/bin/roadstead-controller
 %{units}/roadstead-controller.service
 /usr/share/man/man1/controller*
+/usr/share/man/man1/roadstead-controller.1.gz
 /usr/share/doc/roadstead-controller
 /usr/share/roadstead-controller
 %license /usr/share/licenses/roadstead-controller
 
 %files ctl
 /usr/bin/ctl
-/usr/share/bash-completion/completions/ctl
+/usr/bin/roadstead
+/usr/share/bash-completion/completions/*
 /usr/share/man/man1/ctl*
+/usr/share/man/man1/roadstead.1.gz
 %license /usr/share/licenses/roadstead-ctl

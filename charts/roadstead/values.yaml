@@ -29,7 +29,7 @@ controllers:
   # 1, 3 or 5. A new pod joins the cluster automatically. Scaling down does not remove a member: run `ctl controller rm`
   # afterwards.
   replicas: 3
-  # Extra command-line options for `controller`, such as ["--network-pool", "10.112.0.0/12"].
+  # Extra command-line options for `controller`, such as ["--default-addr-pool", "10.112.0.0/12"].
   options: []
   # Log level (RUST_LOG).
   log: info
