@@ -104,7 +104,7 @@ operations: ## Count failed requests during updates, kills and outages, at 250 a
 		$(CARGO) test --locked --workspace --test operations -- --nocapture --test-threads 1 || exit 1; done
 
 .PHONY: lint
-lint: deps ## Check dependencies, formatting, shell scripts and clippy's lints
+lint: deps docs ## Check dependencies, links, formatting, scripts, workflows and clippy's lints
 	@tests/lint
 
 # cargo-machete reads only a crate's own directory, so it cannot judge proto (generated code) or the fuzz target (the engine's sources).
@@ -203,6 +203,25 @@ deb: build ## Build Debian packages, in target/debian
 dist: ## Build a release in target/dist: archives, Debian and RPM packages, checksums (TARGETS selects); five optimised builds
 	@packaging/dist $(TARGETS)
 
+.PHONY: release
+release: ## Run `make dist`, add images, chart, bill of materials and manual, and sign the checksums (TAG, COSIGN_KEY)
+	@packaging/release check-version $(TAG)
+	@$(MAKE) --no-print-directory dist docs
+	@packaging/release complete
+
+.PHONY: publish
+publish: ## Upload target/dist as the GitHub release TAG, and push image and chart to REGISTRY if that is set
+	@packaging/publish
+
+.PHONY: docs
+docs: ## Build the manual as a site in target/site, and check its links
+	@tests/install docs
+	@docs/build
+
+.PHONY: runner
+runner: ## Prepare a disposable Ubuntu runner of GitHub Actions
+	@.github/prepare-runner
+
 .PHONY: image
 image: build ## Pack the programs for `ctl image import`, into target/roadstead-image.tar
 	@tests/install image
@@ -211,3 +230,4 @@ image: build ## Pack the programs for `ctl image import`, into target/roadstead-
 .PHONY: install
 install: build ## Install the programs to /usr/local/bin
 	@install -m 0755 $(PROGRAMS) /usr/local/bin/
+	@cd /usr/local/bin && ln -sf ctl roadstead && ln -sf agent roadstead-agent && ln -sf controller roadstead-controller
