@@ -49,6 +49,24 @@ impl Machine {
         machine.boot()
     }
 
+    /// Machines with these names on a network, from 192.0.2.11 on. Root of the first can log in to the others.
+    pub(crate) fn with_ssh<const N: usize>(lan: &Lan, names: [&str; N]) -> [Self; N] {
+        let machines = names.map(|_| Self::new());
+        for (number, (machine, name)) in (11..).zip(machines.iter().zip(names)) {
+            machine.install_ssh();
+            machine.plug_into(lan, &format!("192.0.2.{number}"));
+            machine.run(&format!("hostname {name} && mkdir -p .ssh && : > /etc/apt/sources.list"));
+            machines[0].run(&format!("echo 192.0.2.{number} {name} >> /etc/hosts"));
+        }
+        machines[0].run("printf 'StrictHostKeyChecking accept-new\\nLogLevel error\\n' > .ssh/config");
+        let key =
+            machines[0].run("ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519 && cat .ssh/id_ed25519.pub");
+        for other in &machines[1..] {
+            other.run(&format!("echo '{key}' > .ssh/authorized_keys"));
+        }
+        machines
+    }
+
     fn bring(&self, to: &str, files: &[PathBuf]) {
         let home = self.folder.path().join(to);
         fs::create_dir_all(&home).expect("a directory");
@@ -116,28 +134,23 @@ impl Machine {
         self.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i /srv/packages/*.deb && rm -r /srv/packages");
     }
 
-    /// Copies a folder to a new one in the machine.
+    /// Copies a file or folder into the machine, as `cp -r` does.
     pub(crate) fn copy(&self, folder: &Path, to: &str) {
         let inside = format!("/proc/{}/root{to}", self.first_process().expect("it runs"));
         programs::succeed(Command::new("cp").arg("-r").arg(folder).arg(inside));
     }
 
-    /// Puts these formats of a release into /srv/dist. `ROADSTEAD_DIST` names one that is built already.
+    /// Puts these formats of a release into /srv/dist.
     pub(crate) fn bring_release(&self, formats: &str) {
-        if let Some(built) = std::env::var_os("ROADSTEAD_DIST") {
-            return self.copy(Path::new(&built), "/srv/dist");
-        }
-        let stripped = tempfile::tempdir().expect("a directory");
-        for name in itest::packages::CRATES {
-            programs::succeed(
-                Command::new("strip").arg(programs::ours(name)).arg("-o").arg(stripped.path().join(name)),
-            );
-        }
-        let dist = stripped.path().join("dist");
-        let mut pack = Command::new(root().join("packaging/pack"));
-        pack.arg(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)).arg(stripped.path()).arg(&dist);
-        programs::succeed(pack.env("FORMATS", formats).env("PROFILE", "dev"));
-        self.copy(&dist, "/srv/dist");
+        let dir = tempfile::tempdir().expect("a directory");
+        pack_release(formats, &dir.path().join("dist"));
+        self.copy(&dir.path().join("dist"), "/srv");
+    }
+
+    /// Lets it mount volumes with a size. Its /dev is a tmpfs, where the kernel adds no devices, and its /sys is read-only.
+    pub(crate) fn allow_loop_devices(&self) {
+        self.run("mknod /dev/loop-control c 10 237 && seq 0 127 | xargs -I N mknod /dev/loopN b 7 N");
+        self.run("mount -o remount,rw /sys/devices");
     }
 
     /// Installs this machine's `docker`, without an engine.
@@ -196,6 +209,23 @@ impl Machine {
         remove_cgroups(&self.name);
         self.boot()
     }
+}
+
+/// Makes a new folder with these formats of a release. `ROADSTEAD_DIST` names one that is built already.
+pub(crate) fn pack_release(formats: &str, dist: &Path) {
+    if let Some(built) = std::env::var_os("ROADSTEAD_DIST") {
+        programs::succeed(Command::new("cp").arg("-r").arg(built).arg(dist));
+        return;
+    }
+    let stripped = tempfile::tempdir().expect("a directory");
+    for name in itest::packages::CRATES {
+        programs::succeed(
+            Command::new("strip").arg(programs::ours(name)).arg("-o").arg(stripped.path().join(name)),
+        );
+    }
+    let mut pack = Command::new(root().join("packaging/pack"));
+    pack.arg(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)).arg(stripped.path()).arg(dist);
+    programs::succeed(pack.env("FORMATS", formats).env("PROFILE", "dev"));
 }
 
 impl Drop for Machine {

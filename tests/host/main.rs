@@ -9,8 +9,11 @@ mod node;
 mod release;
 mod remote;
 mod rootless;
+mod start;
 mod swarm;
 mod swarm_tutorial;
+mod transcript;
 mod units;
+mod upgrade;
 
 use itest::packages::{NEXT, PACKAGES};

@@ -1,4 +1,4 @@
-//! A second machine is added to a cluster, used and uninstalled over ssh, with Debian's `sshd` and `sudo`.
+//! A second machine is added to a cluster, used, upgraded and uninstalled over ssh, with Debian's `sshd` and `sudo`.
 
 use itest::{programs, suite};
 
@@ -132,6 +132,50 @@ impl Pair {
         self.refused("ctl import swarm --host ssh://second", 5, &["cannot read the Swarm", "manager"]);
     }
 
+    fn an_upgrade_stops_when_the_status_gets_worse_and_is_continued(&self) {
+        let versions = || {
+            [&self.first, &self.second]
+                .map(|machine| machine.run("dpkg-query -W roadstead-ctl").ends_with(crate::NEXT))
+        };
+        let upgrade = "roadstead cluster upgrade --packages new --monitor 1s";
+        self.refused(upgrade, 2, &["--backup-dir", "--no-backup"]);
+        self.refused(&format!("{upgrade} --ssh n2=192.0.2.1"), 9, &["n2: ssh://192.0.2.1 does not run it"]);
+        let planned = self.first.run(&format!("{upgrade} --no-backup --dry-run"));
+        assert!(planned.contains("this host") && planned.contains("ssh://deploy@192.0.2.2:22"), "{planned}");
+        let upgrade = format!("{upgrade} --backup-dir saved --passphrase-file passphrase");
+        self.refused(&upgrade, 9, &["the backup failed"]);
+        assert_eq!(versions(), [false, false]);
+
+        // The node goes down while the controller is upgraded.
+        let fault = r#"DPkg::Post-Invoke {"ssh second systemctl stop roadstead-agent; until ctl status | grep node-down; do sleep 1; done";};"#;
+        self.first
+            .run(&format!("echo open-sesame > passphrase && echo '{fault}' > /etc/apt/apt.conf.d/fault"));
+        self.refused(
+            &format!("{upgrade} --timeout 2s"),
+            7,
+            &["less healthy", "[node-down]", "were not changed"],
+        );
+        assert_eq!(versions(), [true, false]);
+        self.refused(&upgrade, 4, &["critical", "--force"]);
+
+        self.first.run(&format!("rm /etc/apt/apt.conf.d/fault && {upgrade} --force"));
+        assert_eq!(versions(), [true, true]);
+        assert!(self.second.run("ctl ps").contains("mine.1"));
+        assert_eq!(self.first.run("ls saved | wc -l"), "2");
+        assert!(self.first.run(&format!("{upgrade} 2>&1")).contains("nothing to do"));
+        self.refused("ctl cluster upgrade --packages .", 9, &["which is newer"]);
+    }
+
+    /// An agent whose program has been replaced counts as half upgraded, and gets the release in /srv/dist once more.
+    fn an_interrupted_upgrade_is_finished(&self, program: &str) {
+        self.second.run(&format!("cp {program} copy && mv copy {program} && rm {program}-oci"));
+        self.first
+            .run("ctl cluster upgrade --packages /srv/dist --no-backup --monitor 1s --skip $(hostname)");
+        self.second.run(&format!(
+            "test {program}-oci -ef /proc/$(systemctl show --value -p MainPID roadstead-agent)/exe"
+        ));
+    }
+
     fn ctrl_c_restores_an_agent_that_was_there(&self) {
         // The rollback goes on after ctl has ended, and removes its directory last: nothing is read before that.
         let state = "test ! -e /run/roadstead-node-add && systemctl is-active roadstead-agent && systemctl cat roadstead-agent && \
@@ -169,12 +213,16 @@ impl Pair {
         self.second.install(&["rpm", "busybox"]);
         self.second.bring_release("rpm");
         self.second.run("rpm --install --nodeps /srv/dist/roadstead-agent-*.$(uname -m).rpm");
-        self.first.run("ctl node add second --name n5 && ctl node rm --uninstall --yes n5");
+        self.first.bring_release("archive rpm");
+        self.first.run("ctl node add second --name n5");
+        // Debian's packages are in no database of rpm.
+        self.second.run("echo 'rpm alias --upgrade -U --nodeps' > /etc/popt");
+        self.an_interrupted_upgrade_is_finished("/usr/bin/agent");
+        self.first.run("ctl node rm --uninstall --yes n5");
         self.assert_unchanged(traces);
     }
 
     fn a_host_without_dpkg_gets_the_archive(&self, traces: &str) {
-        self.first.bring_release("archive");
         self.second.run("rm /usr/bin/dpkg /usr/bin/apt* && echo 'Defaults secure_path=/usr/sbin:/usr/bin' > /etc/sudoers.d/path");
         self.refused("ctl node add second", 9, &["it has no apt", "make dist"]);
         self.refused("ctl node add second --packages .", 9, &["cannot install Debian packages"]);
@@ -183,6 +231,7 @@ impl Pair {
         self.assert_unchanged(traces);
 
         assert_eq!(self.first.run(add), "n4");
+        self.an_interrupted_upgrade_is_finished("/usr/local/bin/agent");
         self.first.run("ctl --context n2 run -d -v orders:/data roadstead/hello && ctl node rm --uninstall --keep-data n4");
         self.second.run("test ! -e /usr/local/bin/agent && ! pgrep -x hello");
         assert_eq!(self.first.run(add), "n4");
@@ -204,6 +253,7 @@ fn a_host_is_added_used_and_uninstalled_over_ssh() {
     }
     pair.a_host_is_added_through_sudo();
     pair.contexts_go_through_ssh();
+    pair.an_upgrade_stops_when_the_status_gets_worse_and_is_continued();
     pair.a_node_is_uninstalled();
     if suite::is_stress() {
         pair.an_uninstalled_node_comes_back(&traces);

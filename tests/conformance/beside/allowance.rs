@@ -19,8 +19,9 @@ pub(crate) struct Allowance {
 
 impl Allowance {
     pub(crate) fn read(page: &str) -> Self {
-        let text =
-            std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(page));
+        let text = std::fs::read_to_string(
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(page),
+        );
         let text = text.expect("the guide's page is there");
         let quoted = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
         let row = |line: &str| {

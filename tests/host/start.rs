@@ -1,0 +1,93 @@
+//! `docs/start/README.md`, word for word, on two fresh hosts. A third one plays the internet: see [`internet`].
+//!
+//! [`internet`]: ../internet
+
+use std::fs;
+
+use itest::host::Lan;
+use itest::packages::root;
+use itest::programs::Daemon;
+use itest::registry::Registry;
+
+use crate::machine::{Machine, pack_release};
+use crate::transcript;
+
+const MAX_COMMANDS: usize = 10;
+const NAMES: &str =
+    "192.0.2.1 files.example s3.example acme-v02.api.letsencrypt.org\n192.0.2.12 visits.example.com";
+const MIRROR: &str = r#"[registry."docker.io"]
+mirrors = ["192.0.2.1:5000"]
+[registry."192.0.2.1:5000"]
+insecure = "http"
+"#;
+
+#[test]
+fn two_empty_servers_get_an_application_with_https_a_backup_and_a_restore() {
+    let lan = Lan::new();
+    let dir = itest::scratch();
+    let internet = lan.host("internet");
+    let hub = Registry::start_at(&internet, dir.path(), "192.0.2.1:5000");
+    hub.push("library/busybox", "latest", &itest::image::busybox(&["sh"]));
+    pack_release("archive", &dir.path().join("dist"));
+    let mut serve = internet.command(root().join("tests/host/internet"));
+    let _servers = Daemon(serve.arg("192.0.2.12").current_dir(dir.path()).spawn().expect("a script"));
+    let [one, two] = Machine::with_ssh(&lan, ["one", "two"]);
+    for machine in [&one, &two] {
+        machine.run(&format!("echo '{NAMES}' >> /etc/hosts && ip route add default via 192.0.2.1"));
+        machine.run(&format!("mkdir /etc/roadstead && echo '{MIRROR}' > /etc/roadstead/registries.toml"));
+        machine.until("curl -fskI https://files.example/install.sh");
+        for certificate in ["ca.crt", "acme.crt"] {
+            machine.copy(&dir.path().join(certificate), "/usr/local/share/ca-certificates");
+        }
+        machine.run("update-ca-certificates");
+    }
+
+    let page = fs::read_to_string(root().join("docs/start/README.md")).expect("the page");
+    let mut commands = 0;
+    let mut visits = Vec::new();
+    let mut parts = page.split("```");
+    while let Some(prose) = parts.next() {
+        let quoted: Vec<&str> = prose.split('`').skip(1).step_by(2).collect();
+        for shown in quoted.iter().filter(|text| text.starts_with("visit ")) {
+            assert_eq!(one.until("curl -fsS https://visits.example.com"), *shown);
+            visits.push(*shown);
+        }
+        match parts.next().and_then(|block| block.split_once('\n')) {
+            Some(("console", block)) => {
+                for step in transcript::steps(block) {
+                    step.run(if step.host == "one" { &one } else { &two });
+                    commands += 1;
+                }
+            }
+            Some((_, content)) => {
+                let file = dir.path().join(quoted.last().expect("the text before a file names it"));
+                fs::write(&file, content).expect("the test's directory is writable");
+                one.copy(&file, "/root");
+            }
+            None => {}
+        }
+    }
+    assert!(commands <= MAX_COMMANDS, "{commands} commands");
+    assert_eq!(visits, ["visit 1", "visit 2", "visit 2"]);
+    assert_eq!(one.run("curl -fsS --connect-to ::192.0.2.11: https://visits.example.com"), "visit 3");
+
+    assert!(two.run("roadstead --help").contains("Usage: roadstead"));
+    two.run("roadstead-agent -V && roadstead-controller -V && agent -V && controller -V && ctl -V");
+    two.run(". /usr/local/share/bash-completion/completions/roadstead && complete -p roadstead");
+    if itest::suite::is_stress() {
+        one.copy(&dir.path().join("dist"), "/root");
+        the_only_manager_is_upgraded_with_autolock(&one);
+    }
+}
+
+/// A replaced program counts as an unfinished upgrade, so the same release is installed again.
+fn the_only_manager_is_upgraded_with_autolock(one: &Machine) {
+    one.run("ctl cluster update --autolock > key && cp /usr/local/bin/agent . && mv agent /usr/local/bin");
+    one.run("systemd-run sh -c 'until ctl cluster unlock < /root/key; do sleep 1; done'");
+    let said = one.run("ctl cluster upgrade --packages dist --monitor 8s 2>&1");
+    assert!(
+        said.contains("state, images and volumes") && said.ends_with("the upgrade is complete"),
+        "{said}"
+    );
+    assert_eq!(one.run("curl -fsS https://visits.example.com"), "visit 4");
+}
