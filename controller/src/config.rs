@@ -210,8 +210,8 @@ impl Config {
 
     /// What people call this controller.
     pub fn name(&self) -> String {
-        let host =
-            || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
+        // Not from /proc/sys, which the systemd unit hides.
+        let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
         self.name.clone().unwrap_or_else(host)
     }
 

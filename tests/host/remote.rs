@@ -141,6 +141,7 @@ impl Pair {
         self.refused(upgrade, 2, &["--backup-dir", "--no-backup"]);
         self.refused(&format!("{upgrade} --ssh n2=192.0.2.1"), 9, &["n2: ssh://192.0.2.1 does not run it"]);
         let planned = self.first.run(&format!("{upgrade} --no-backup --dry-run"));
+        assert!(planned.contains("\ndebian "), "a controller is named after its host: {planned}");
         assert!(planned.contains("this host") && planned.contains("ssh://deploy@192.0.2.2:22"), "{planned}");
         let upgrade = format!("{upgrade} --backup-dir saved --passphrase-file passphrase");
         self.refused(&upgrade, 9, &["the backup failed"]);

@@ -22,7 +22,7 @@ services:
     volumes: ["data:/var/lib/postgresql/data"]
     healthcheck: {test: pg_isready -h 127.0.0.1, start_period: 5m, start_interval: 1s}
 volumes:
-  data: {driver: cluster, driver_opts: {size: 512m, copies: 1, every: 5s}, x-backup: {to: /srv/backups, secret: keys}}
+  data: {driver: cluster, driver_opts: {size: 512m, copies: 1, every: 5s}, x-backup: {to: /var/lib/roadstead/backups, secret: keys}}
 secrets: {keys: {file: keys}}
 "#;
 /// It holds one connection across nodes, and ends at its first error.

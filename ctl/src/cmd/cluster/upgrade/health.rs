@@ -120,14 +120,15 @@ impl Clients {
     }
 
     async fn read(&mut self) -> Result<Snapshot, CommandError> {
+        let mut controllers =
+            self.controllers.list_controllers(ListControllersRequest {}).await?.into_inner().controllers;
+        // Before 1.0.0, a controller under systemd did not find its hostname.
+        for controller in controllers.iter_mut().filter(|controller| controller.name.is_empty()) {
+            controller.name = controller.number.to_string();
+        }
         Ok(Snapshot {
             nodes: self.control.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes,
-            controllers: self
-                .controllers
-                .list_controllers(ListControllersRequest {})
-                .await?
-                .into_inner()
-                .controllers,
+            controllers,
             findings: self.status.get_status(GetStatusRequest {}).await?.into_inner().findings,
         })
     }
