@@ -34,6 +34,8 @@ fn install(machines: &[Machine]) {
         machine.allow_loop_devices();
         match std::env::var_os("ROADSTEAD_PACKAGES_BEFORE") {
             Some(before) => {
+                // Early packages depend on it.
+                machine.install(&["bubblewrap"]);
                 machine.copy(Path::new(&before), "/root/old");
                 machine.run("rm new/* && mv *.deb new");
             }
