@@ -124,7 +124,7 @@ fn three_hosts_are_upgraded_and_no_request_fails() {
     let mut rounds = Vec::new();
     std::thread::scope(|scope| {
         let upgrading = scope.spawn(|| {
-            eprintln!("{}", one.run(&format!("{upgrade} --backup-dir saved --passphrase-file keys 2>&1")))
+            eprintln!("{}", one.run(&format!("{upgrade} --backup-dir saved --passphrase-file keys 2>&1")));
         });
         while !upgrading.is_finished() {
             rounds.push(request(&client));
