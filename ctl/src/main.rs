@@ -4,6 +4,10 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 pub(crate) fn main() -> ExitCode {
     // Answered here and not by the grammar, so that a new commit does not recompile the library.
     if std::env::args_os().nth(1).is_some_and(|argument| argument == "--version") {
