@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use rtnetlink::LinkUnspec;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use rustix::process::{Resource, getrlimit};
+use tokio::sync::watch;
 
 use super::reaper::Plug;
 use super::route_socket::{RouteSocket, Step};
@@ -33,6 +34,7 @@ pub(crate) struct Parked {
     /// The oldest first.
     queue: Mutex<VecDeque<ParkedNetwork>>,
     last_activity: Mutex<Option<Instant>>,
+    added: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -98,6 +100,7 @@ impl Network {
         let parked = &self.inner.parked;
         parked.postpone();
         parked.queue.lock().push_back(ParkedNetwork { _namespace: namespace, links, since: Instant::now() });
+        parked.added.send_replace(());
         plug.notes.as_deref().map_or(Ok(()), interface::forget)
     }
 
@@ -114,14 +117,19 @@ impl Network {
     }
 }
 
-/// Runs for as long as the network is open.
+/// Runs for as long as the network is open, and does not wake up while nothing is parked.
 pub(crate) async fn delete_when_idle(network: Weak<Inner>) {
     let is_due = |inner: &Arc<Inner>| inner.parked.is_due();
-    while network.strong_count() > 0 {
+    let Some(mut added) = network.upgrade().map(|inner| inner.parked.added.subscribe()) else { return };
+    loop {
         while let Some(inner) = network.upgrade().filter(is_due) {
             if let Err(error) = (Network { inner }).delete_parked().await {
                 tracing::warn!(%error, "cannot delete the interfaces of stopped tasks");
             }
+        }
+        let is_empty = network.upgrade().is_none_or(|inner| inner.parked.queue.lock().is_empty());
+        if is_empty && added.changed().await.is_err() {
+            return;
         }
         tokio::time::sleep(IDLE).await;
     }
