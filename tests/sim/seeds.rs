@@ -115,3 +115,10 @@ fn every_planted_bug_still_fits_the_code() {
         assert!(output.status.success(), "{}: {}", bug.display(), String::from_utf8_lossy(&output.stderr));
     }
 }
+
+/// In this run a one-off command is left on one node, while the volumes of its service's neighbour are drained from another.
+#[test]
+fn a_move_does_not_wait_for_a_job_on_another_node() {
+    let output = sim(&["1", "126062511"]);
+    assert!(output.status.success(), "{}", text(&output));
+}

@@ -235,8 +235,9 @@ fn next(
     if let Some(reason) = group.refusal(state, target, true) {
         return Err(reason);
     }
-    // A job would have to start again.
+    // A job would have to start again. One that is in the group only to share a host may still be on another node.
     let jobs = group.users.iter().filter(|user| user.service.spec.mode.is_job());
     let mut tasks = jobs.flat_map(|user| state.tasks_of_service(&user.service.id));
-    Ok((!tasks.any(|task| task.holds_resources() && task.is_wanted())).then_some(MovePhase::Finishing))
+    let is_in_use = tasks.any(|task| task.node == Some(*from) && task.holds_resources() && task.is_wanted());
+    Ok((!is_in_use).then_some(MovePhase::Finishing))
 }
