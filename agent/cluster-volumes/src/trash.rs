@@ -69,8 +69,10 @@ impl ClusterVolumes {
         Ok(stored.image.format(size).await?)
     }
 
+    /// Deletes what has expired, and does not wake up while the trash is empty.
     pub(super) async fn keep_trash(&self) {
-        loop {
+        let mut changes = self.store().changes();
+        while !self.store().trash_entries().is_empty() || changes.changed().await.is_ok() {
             tokio::time::sleep(EXPIRY_INTERVAL).await;
             self.reclaim(0).await;
         }

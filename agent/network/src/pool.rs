@@ -200,6 +200,11 @@ impl Network {
     /// Takes the stock apart; with `everything` also what is lent or may still be wanted.
     pub(super) async fn give_back(&self, everything: bool) {
         self.take_apart(self.inner.pool.stale(everything)).await;
+        // Changing the rules takes a thread, which an idle agent should not wake up.
+        let has_unused_watch = self.inner.publisher.try_lock().is_none_or(|it| it.has_unused_watch());
+        if !has_unused_watch {
+            return;
+        }
         let unused_for = if everything { Duration::ZERO } else { IDLE };
         if let Err(error) = self.filter(move |filter| filter.remove_unused_watch(unused_for)).await {
             tracing::warn!(%error, "cannot remove the unused table of anti-spoofing rules");

@@ -212,6 +212,11 @@ impl Publisher {
         self.watch.as_mut().map_or(Ok(()), |watch| watch.set_senders(senders))
     }
 
+    /// Whether the table of anti-spoofing rules exists and watches nobody.
+    pub(super) fn has_unused_watch(&self) -> bool {
+        self.watch.is_some() && self.watch_unused_since.is_some()
+    }
+
     /// Removes the table of anti-spoofing rules if it has watched nobody for this long.
     pub(super) fn remove_unused_watch(&mut self, time: Duration) -> Result<(), NetworkError> {
         let is_due = self.watch_unused_since.is_some_and(|since| since.elapsed() >= time);

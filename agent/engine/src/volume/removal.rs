@@ -84,7 +84,7 @@ impl Volumes {
         waited.map_err(|_| VolumeError::OfService { name: name.to_owned(), services: self.services(name) })
     }
 
-    /// Fires when a volume is removed or renamed, and so when the trash changes.
+    /// Fires when a volume is removed, renamed or staged, and so when the trash changes.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.inner.changes.subscribe()
     }

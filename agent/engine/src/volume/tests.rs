@@ -306,6 +306,23 @@ async fn the_trash_keeps_a_volume_for_a_day_unless_the_disk_runs_short() {
 }
 
 #[tokio::test]
+async fn each_way_into_the_trash_is_announced() {
+    let place = Place::new();
+    let (_records, volumes) = place.open().await;
+    create_known(&volumes).await;
+    let staged = volumes.begin_staging("data").await.unwrap().config.name;
+
+    let changes = volumes.changes();
+    volumes.finish_staging(&staged).await.unwrap();
+    assert!(changes.has_changed().unwrap());
+
+    let changes = volumes.changes();
+    volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
+    assert!(changes.has_changed().unwrap());
+    assert_eq!(volumes.trash_entries().len(), 2);
+}
+
+#[tokio::test]
 async fn a_rename_that_a_crash_interrupts_is_finished_and_a_partial_restore_is_deleted() {
     for is_moved in [false, true] {
         let place = Place::new();

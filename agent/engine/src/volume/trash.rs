@@ -145,7 +145,9 @@ impl Volumes {
     /// Notes that an entry has all its data.
     pub async fn finish_staging(&self, key: &str) -> Result<(), VolumeError> {
         let staged = |old: Trashed| Trashed { at_ms: now_ms(), cause: Cause::Staged, ..old };
-        self.change(key, |record| record.trashed = record.trashed.take().map(staged)).await
+        self.change(key, |record| record.trashed = record.trashed.take().map(staged)).await?;
+        self.inner.changes.send_replace(());
+        Ok(())
     }
 
     /// Deletes what has expired at `now_ms`, and more, oldest first, while the disk has no room for `needed` bytes.
