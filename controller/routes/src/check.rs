@@ -1,4 +1,4 @@
-//! Whether routes can work: what refuses a change before it is proposed, and what `ctl service routes` says later.
+//! Whether routes can work: what refuses a change before it is proposed, and what `ctl route ls` says later.
 //!
 //! These checks need the values of secrets, or are limits that older log entries may exceed, so `apply` cannot make them.
 

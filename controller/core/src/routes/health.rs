@@ -67,7 +67,7 @@ fn check_certificate(report: &mut Report<'_>, host: &Host<'_>) {
     report.add(Finding {
         severity: critical_if(left.is_none_or(|left| left < EXPIRY_CRITICAL)),
         summary,
-        command: "ctl service routes".to_owned(),
+        command: "ctl route ls".to_owned(),
         ..warning("certificate", "route", name)
     });
 }

@@ -329,7 +329,7 @@ impl Run<'_> {
         }
         Err(Error::Timeout(match &self.gaps {
             Some(gaps) => format!("{gaps}; see ctl node ls and the agent's log"),
-            None => "no node serves routes; see ctl node ls and ctl cluster routing".to_owned(),
+            None => "no node serves routes; see ctl node ls and ctl route settings".to_owned(),
         }))
     }
 

@@ -13,7 +13,7 @@ use super::http::{BAD_NONCE, RequestError};
 /// The most characters of an error that are kept.
 const MAX_ERROR: usize = 600;
 
-/// Its text is shown by `ctl service routes`.
+/// Its text is shown by `ctl route ls`.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("cannot make a certificate: {0}")]
