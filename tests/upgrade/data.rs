@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use itest::controllers::Controllers;
+use itest::ctl::words;
 use itest::host::{Host, Lan};
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
@@ -10,16 +11,12 @@ use itest::{image, programs, wait};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-use crate::{SOON, before, ids, replace_agent};
+use crate::{SOON, before, generation_before, ids, replace_agent};
 
 pub(crate) fn take_all(folder: Option<&Path>) {
     for name in ["controller", "agent", "ctl"] {
         programs::take(name, folder);
     }
-}
-
-pub(crate) fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
 }
 
 #[test]
@@ -168,10 +165,12 @@ fn operators_keep_their_rights_and_their_limits() {
     let mut node = group.node(0);
     group.wait_for_nodes(1);
     let root = dir.path().display();
-    let shell = "--mount type=bind,source=/bin/busybox,target=/bin/true,readonly";
+    // Rules for access to the host came with generation 5.
+    let has_rules = generation_before() >= 5;
+    let shell =
+        if has_rules { "--mount type=bind,source=/bin/busybox,target=/bin/true,readonly" } else { "" };
     for line in [
         format!("user create ops --role operator --out {root}/ops"),
-        "user allow ops mount=/bin exec".to_owned(),
         format!("user create blog --role operator --service blog* --out {root}/blog"),
         "network create --driver overlay back".to_owned(),
         "service create --name blog --network back roadstead/hello".to_owned(),
@@ -179,16 +178,22 @@ fn operators_keep_their_rights_and_their_limits() {
     ] {
         group.ctl(&words(&line));
     }
+    if has_rules {
+        group.ctl(&words("user allow ops mount=/bin exec"));
+    }
     let check = |when: &str| {
-        for (user, line, code) in [
+        let mut commands = vec![
             ("ops", format!("service create --detach --name ops-{when} {shell} roadstead/hello"), 0),
-            ("ops", "exec shop.1 /bin/true".to_owned(), 0),
-            ("ops", "service update --detach --cap-add SYS_ADMIN shop".to_owned(), 8),
             ("blog", format!("service create --detach --name blog-{when} roadstead/hello"), 0),
             ("blog", format!("service update --detach --env-add A={when} blog"), 0),
             ("blog", "service ps shop".to_owned(), 0),
             ("blog", "service scale --detach shop=2".to_owned(), 8),
-        ] {
+        ];
+        if has_rules {
+            commands.push(("ops", "exec shop.1 /bin/true".to_owned(), 0));
+            commands.push(("ops", "service update --detach --cap-add SYS_ADMIN shop".to_owned(), 8));
+        }
+        for (user, line, code) in commands {
             let mut ctl = itest::ctl::ctl(&hosts[0], dir.path(), &words(&line));
             ctl.env("ROADSTEAD_CONFIG", dir.path().join(user).join("config.json"));
             let output = ctl.output().expect("ctl starts");

@@ -1,10 +1,11 @@
 //! Stacks that the earlier programs deployed: no task moves in an upgrade, and afterwards their data stays with them.
 
 use itest::controllers::Controllers;
+use itest::ctl::words;
 use itest::host::Lan;
 use itest::{programs, wait};
 
-use crate::data::{take_all, words};
+use crate::data::take_all;
 use crate::{SOON, before, generation_before, ids, replace_agent};
 
 /// `db` has a named volume, an anonymous one and a folder of the project; `web` has one name on both nodes; `store`

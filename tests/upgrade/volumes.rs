@@ -2,10 +2,11 @@
 
 use controller_core::generation;
 use itest::controllers::Controllers;
+use itest::ctl::words;
 use itest::host::Lan;
 use itest::{programs, wait};
 
-use crate::data::{take_all, words};
+use crate::data::take_all;
 use crate::{SOON, before, generation_before, ids, replace_agent};
 
 const FILE: &str = r"
