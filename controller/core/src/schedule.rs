@@ -21,6 +21,7 @@ use crate::command::Change;
 use crate::ids::NodeId;
 use crate::object::{Node, Service, Task, TaskSpec};
 use crate::placement::{Reason, unavailability};
+use crate::spec::container::is_one_off;
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::cluster::group::Group;
@@ -206,7 +207,8 @@ pub(crate) fn refusal_of_group(
         return Some(reason);
     }
     let mut row = problem::Row::of(state, node, None);
-    for user in &group.users {
+    // A one-off command is bound to its node and never runs again, so it does not follow the data.
+    for user in group.users.iter().filter(|user| !is_one_off(&user.service.spec.container)) {
         let mut need = Need::of_slot(state, &user.service.template, user.service, user.slot);
         need.volumes.retain(|volume| !group.names.contains(&volume.name));
         need.beside = None;

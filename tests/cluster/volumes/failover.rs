@@ -117,6 +117,8 @@ fn without_on_loss_a_failover_is_asked_for_and_says_what_it_loses() {
         let copy = &app.cluster.nodes[1 - old];
         let script = "cd $0/volumes/all/app_one; touch spool-$(ls mnt/snapshots | tail -n 1)+";
         programs::succeed(copy.command("sh").args(["-ec", script]).arg(copy.data()));
+        // Its job stays, bound to the node that is lost next.
+        app.ctl("service run --detach app_db busybox sleep 999");
         copied(app, "app_one", 1);
         app.cluster.nodes[old].power_off(app.lan);
         app.cluster.wait_for_nodes(1);

@@ -4,8 +4,6 @@
 
 use std::sync::Arc;
 
-use container_spec::task;
-
 use super::scheduled;
 use crate::command::Change;
 use crate::command::plan::Outcome;
@@ -57,7 +55,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
             }
             busy += usize::from(!slot.wanted().all(|task| is_stuck(task)));
         } else if is_one_off {
-            if slot.newest().is_none() && !service.spec.labels.contains_key(task::ONE_OFF_START_LABEL) {
+            if slot.newest().is_none() && one_off::awaits_start(service) {
                 outcome.changes.push(Past::default().create(service.id, number, Desired::Ready, ids));
             }
         } else if is_open && let Some(past) = next(service, number, slot, now, &mut outcome) {

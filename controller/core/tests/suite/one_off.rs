@@ -5,15 +5,19 @@ use std::time::Duration;
 
 use container_spec::task;
 use controller_core::assign::assignments;
+use controller_core::command::{VolumeChange, VolumeNews, VolumeReport};
+use controller_core::object::cluster_volume::MoveLimits;
 use controller_core::one_off::{self, Overrides};
 use controller_core::rollout::{self, Next};
+use controller_core::volume::cluster::group::Groups;
+use controller_core::volume::cluster::moves;
 use controller_core::{
-    Availability, Command, ContainerSpec, Desired, PublishedPort, ServiceNetwork, StackRevision, StackState,
-    StackStep, Task, TaskState,
+    Availability, Command, ContainerSpec, Desired, GENERATION, NodeDescription, PublishedPort,
+    ServiceNetwork, StackRevision, StackState, StackStep, Task, TaskState,
 };
 
-use crate::cluster::{Cluster, spec};
-use crate::volumes::{deployed, mounting, nodes};
+use crate::cluster::{Cluster, NODE, spec};
+use crate::volumes::{deployed, manage, mounting, nodes};
 
 fn on_node(name: &str) -> Overrides {
     let placement_constraints = vec![format!("node.hostname=={name}")];
@@ -129,6 +133,73 @@ fn a_task_that_the_client_did_not_name_is_stopped() {
     cluster.update(&job, |spec| drop(spec.labels.insert(task::ONE_OFF_START_LABEL.into(), forgotten)));
     cluster.settle();
     assert_eq!(task(&cluster, &job).state, TaskState::Shutdown);
+}
+
+/// Starts to move a volume to another node, which then says that it has nearly all data.
+fn precopy(cluster: &mut Cluster, name: &str) {
+    let groups = Groups::of(&cluster.state);
+    let group = moves::group_of(&cluster.state, &groups, name).unwrap();
+    let target = Arc::clone(cluster.state.nodes().find(|node| node.id != group.node).unwrap());
+    let start = moves::start(&cluster.state, &group, &target, MoveLimits::default()).unwrap();
+    cluster.must(&Command::ChangeVolume { change: Box::new(start), at: cluster.now });
+    let volume = cluster.state.cluster_volume(name).unwrap();
+    let news = VolumeNews::Precopied { attempt: volume.moving.as_ref().unwrap().attempt };
+    let report =
+        VolumeReport { name: name.into(), id: volume.id, epoch: volume.epoch, news, error: String::new() };
+    let change = Box::new(VolumeChange::Report { node: target.id, reports: vec![report] });
+    cluster.must(&Command::ChangeVolume { change, at: cluster.now });
+    cluster.settle();
+}
+
+/// Two nodes that can move volumes, and a prepared job that mounts the volume `db`. Returns the job's name too.
+fn with_prepared_job() -> (Cluster, String) {
+    let mut cluster = Cluster::empty();
+    let description =
+        NodeDescription { capacity: NODE, agent_generation: GENERATION, ..NodeDescription::default() };
+    for name in ["n1", "n2"] {
+        cluster.join_with(name, description.clone());
+    }
+    manage(&mut cluster);
+    cluster.create(mounting("db", 1, &["src=db,dst=/data"]));
+    cluster.settle();
+    let job = create(&mut cluster, "db", &Overrides::default()).unwrap();
+    (cluster, job)
+}
+
+#[test]
+fn a_move_waits_for_a_job_only_while_it_runs() {
+    let (mut cluster, job) = with_prepared_job();
+    start(&mut cluster, &job);
+    precopy(&mut cluster, "db");
+    let running = task(&cluster, &job);
+    assert!(running.is_wanted() && !cluster.state.cluster_volume("db").unwrap().stops_tasks());
+
+    cluster.agents.get_mut(&running.node.unwrap()).unwrap().doomed.insert(running.id);
+    cluster.run(Duration::from_secs(10));
+    assert!(cluster.state.cluster_volume("db").unwrap().stops_tasks());
+}
+
+#[test]
+fn a_move_stops_a_job_that_was_never_started() {
+    let (mut cluster, job) = with_prepared_job();
+    precopy(&mut cluster, "db");
+    assert!(cluster.state.cluster_volume("db").unwrap().stops_tasks());
+    assert!(!task(&cluster, &job).is_wanted());
+}
+
+#[test]
+fn a_drain_stops_a_job_and_moves_its_volume() {
+    let (mut cluster, job) = with_prepared_job();
+    start(&mut cluster, &job);
+    cluster.must(&Command::UpdateNode {
+        id: task(&cluster, &job).node.unwrap(),
+        availability: Some(Availability::Drain),
+        labels: [].into(),
+        at: cluster.now,
+    });
+    cluster.settle();
+    assert!(cluster.state.cluster_volume("db").is_some_and(|volume| volume.moving.is_some()));
+    assert!(!task(&cluster, &job).is_wanted());
 }
 
 #[test]

@@ -57,7 +57,15 @@ pub(super) const STEPS: &[Step] = &[
     lines("service-rollback", 1, &["service rollback --detach STACK_db"]),
     lines("rebalance", 1, &["service rebalance --detach STACK_db"]),
     lines("scale-down", 2, &["service scale shop_db=0"]),
-    lines("one-off", 1, &["service run STACK_db ls /data", "exec STACK_db.1 ls /data"]),
+    lines(
+        "one-off",
+        1,
+        &[
+            "service run STACK_db ls /data",
+            "service run --detach STACK_db ls /data",
+            "exec STACK_db.1 ls /data",
+        ],
+    ),
     lines(
         "reader",
         1,
