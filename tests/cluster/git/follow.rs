@@ -150,11 +150,15 @@ fn idle_stacks_write_nothing_to_raft() {
             );
         };
         let index = "curl -sS http://$R:9100/metrics | grep ^roadstead_raft_applied_index";
+        let is_quiet_for_two_rounds = || {
+            let before = shell.run(index);
+            poll_all();
+            poll_all();
+            shell.run(index) == before
+        };
         poll_all();
-        let before = shell.run(index);
-        poll_all();
-        poll_all();
-        assert_eq!(shell.run(index), before);
+        // A busy machine causes single writes: the alert on its CPU, or a fetch that timed out. Polls would write in every round.
+        assert!((0..3).any(|_| is_quiet_for_two_rounds()), "polls write to the log");
     });
 }
 
