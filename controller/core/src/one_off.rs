@@ -40,11 +40,6 @@ pub struct Overrides {
     pub stdin: bool,
 }
 
-/// Whether this is a one-off job whose client has not yet told any task to start.
-pub(crate) fn awaits_start(job: &Service) -> bool {
-    is_one_off(&job.spec.container) && !job.spec.labels.contains_key(ONE_OFF_START_LABEL)
-}
-
 /// Whether the client has told this task of a one-off job to start.
 pub(crate) fn may_start(job: &Service, task: &Task) -> bool {
     job.spec.labels.get(ONE_OFF_START_LABEL).is_some_and(|id| id == task.id.as_str())

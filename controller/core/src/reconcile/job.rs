@@ -55,7 +55,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
             }
             busy += usize::from(!slot.wanted().all(|task| is_stuck(task)));
         } else if is_one_off {
-            if slot.newest().is_none() && one_off::awaits_start(service) {
+            if slot.newest().is_none() && service.spec.awaits_start() {
                 outcome.changes.push(Past::default().create(service.id, number, Desired::Ready, ids));
             }
         } else if is_open && let Some(past) = next(service, number, slot, now, &mut outcome) {

@@ -205,6 +205,12 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
+    /// Whether this is a one-off job whose client has not yet told any task to start.
+    pub(crate) fn awaits_start(&self) -> bool {
+        super::container::is_one_off(&self.container)
+            && !self.labels.contains_key(container_spec::task::ONE_OFF_START_LABEL)
+    }
+
     /// The constraints of its container, and those that follow from its devices.
     pub(crate) fn constraints(&self) -> impl Iterator<Item = Constraint> {
         self.container.constraints().chain(self.affinity.constraints())

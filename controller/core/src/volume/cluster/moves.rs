@@ -13,7 +13,6 @@ use crate::command::plan::Outcome;
 use crate::ids::NodeId;
 use crate::object::cluster_volume::{MoveLimits, MovePhase, VolumeMove};
 use crate::object::{Availability, Node};
-use crate::one_off;
 use crate::placement::PlacementError;
 use crate::state::State;
 use crate::time::Timestamp;
@@ -239,7 +238,7 @@ fn next(
     // A job would have to start again. One that is in the group only to share a host may still be on another node.
     let jobs = group.users.iter().filter(|user| user.service.spec.mode.is_job());
     // A client that died before it started its one-off command would hold the move up for good.
-    let jobs = jobs.filter(|user| !one_off::awaits_start(user.service));
+    let jobs = jobs.filter(|user| !user.service.spec.awaits_start());
     let mut tasks = jobs.flat_map(|user| state.tasks_of_service(&user.service.id));
     let is_in_use = tasks.any(|task| task.node == Some(*from) && task.holds_resources() && task.is_wanted());
     Ok((!is_in_use).then_some(MovePhase::Finishing))
