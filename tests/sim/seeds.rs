@@ -122,3 +122,10 @@ fn a_move_does_not_wait_for_a_job_on_another_node() {
     let output = sim(&["1", "126062511"]);
     assert!(output.status.success(), "{}", text(&output));
 }
+
+/// In this run the update that a failed first deploy has left rolls itself back, while a later deploy is cancelled.
+#[test]
+fn an_earlier_update_may_roll_back_during_a_deploy() {
+    let output = sim(&["1", "674418128"]);
+    assert!(output.status.success(), "{}", text(&output));
+}

@@ -35,6 +35,8 @@ pub(crate) struct Stacks {
 struct Deploy {
     before: Specs,
     asked: Specs,
+    /// Services whose earlier update has rolled itself back before this deploy reached them.
+    rolled_back: Specs,
 }
 
 impl Stacks {
@@ -67,13 +69,17 @@ impl Stacks {
                 StackStep::Begin { revision, .. } => {
                     let asked = by_name(revision.content.services.iter().map(|service| &service.spec));
                     self.ended.remove(name);
-                    self.updating.retain(|_, stack| stack != name);
-                    self.deploys.insert(name.clone(), Deploy { before: live(before, name), asked });
+                    let deploy = Deploy { before: live(before, name), asked, rolled_back: Specs::new() };
+                    self.deploys.insert(name.clone(), deploy);
                     Ok(())
                 }
                 StackStep::Finish { .. } => self.finished(after, name),
                 StackStep::Fail { .. } => self.left_running(before, after, name),
-                StackStep::Advance { .. } | StackStep::Undo { .. } => Ok(()),
+                StackStep::Advance { applied, .. } => {
+                    self.updating.retain(|service, _| !applied.contains(service));
+                    Ok(())
+                }
+                StackStep::Undo { .. } => Ok(()),
             },
             _ => Ok(()),
         }
@@ -99,8 +105,9 @@ impl Stacks {
     fn follow_updates(&mut self, state: &State) {
         self.updating.retain(|name, stack| {
             let Some(service) = state.service_by_name(name) else { return false };
+            let of_deploy = self.deploys.get_mut(stack).map(|deploy| &mut deploy.rolled_back);
             if matches!(service.update.state, UpdateState::RollingBack | UpdateState::RolledBack)
-                && let Some(specs) = self.ended.get_mut(stack)
+                && let Some(specs) = of_deploy.or(self.ended.get_mut(stack))
             {
                 specs.insert(name.clone(), service.spec.clone());
             }
@@ -121,12 +128,18 @@ impl Stacks {
         };
         self.count(outcome);
         let live = live(state, name);
-        // The one exception, which the user is told of: a service that failed in its earlier form too.
+        // The user is told of a service that failed in its earlier form too.
         let problems = last.and_then(|last| last.message.split_once("rolling back failed too"));
         let is_reported = |service: &str| {
             problems.is_some_and(|(_, problems)| problems.contains(&format!("service {service}:")))
         };
-        if let Some(what) = difference(&live, &expected, is_reported) {
+        let is_undone = last.is_some_and(|last| last.state != StackState::Deployed);
+        let has_rolled_back = |service: &str| {
+            is_undone && deploy.rolled_back.get(service).is_some_and(|spec| live.get(service) == Some(spec))
+        };
+        if let Some(what) =
+            difference(&live, &expected, |service| is_reported(service) || has_rolled_back(service))
+        {
             return Err(Broken::new(ENDS, format!("{what} ({outcome})")));
         }
         self.ended.insert(name.to_owned(), live);
