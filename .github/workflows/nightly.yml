@@ -1,4 +1,4 @@
-# Searches for new faults, and for new advisories about dependencies.
+# Searches for new faults, builds the client for other systems, and looks for new advisories about dependencies.
 name: nightly
 on:
   schedule:
@@ -15,6 +15,14 @@ jobs:
         with: { persist-credentials: false }
       - run: make runner
       - run: sudo --preserve-env env "PATH=$PATH" make stress
+  platforms:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - run: make runner
+      - run: sudo --preserve-env env "PATH=$PATH" make platforms PLATFORMS="macos windows"
   audit:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
