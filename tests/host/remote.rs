@@ -182,11 +182,20 @@ impl Pair {
         let state = "test ! -e /run/roadstead-node-add && systemctl is-active roadstead-agent && systemctl cat roadstead-agent && \
                      sha256sum /var/lib/roadstead/agent/identity/node.pem /etc/roadstead/agent.conf";
         let before = self.second.run(state);
+        // The agent remembers the controller's real address, and would join before the signal.
+        self.second.run("ip rule add dport 7443 prohibit");
+        let start = "set -m; ctl node add second --controller 192.0.2.1:22 & set +m; \
+                     until ssh second pgrep -f 'join.192.0.2.1:2[2]'; do sleep 0.2; done";
+        // Both hosts have one name, so the node joins as the last manager.
+        let join = "kill -STOP $!; ssh second ip rule del dport 7443 prohibit; \
+                    until ctl node ls | grep -w ready; do sleep 0.2; done";
         // As a terminal does, to ssh as well.
-        let interrupted = "set -m; ctl node add second --controller 192.0.2.1:22 & \
-                           until ssh second pgrep -f 'join.192.0.2.1:2[2]'; do sleep 0.2; done; kill -INT -- -$!; wait $!";
-        self.refused(interrupted, 1, &["interrupted"]);
-        assert_eq!(self.second.until(state), before);
+        let interrupt = "kill -INT -- -$!; kill -CONT $!; wait $!";
+        for line in [format!("{start}; {interrupt}"), format!("{start}; {join}; {interrupt}")] {
+            self.refused(&line, 1, &["interrupted"]);
+            assert_eq!(self.second.until(state), before);
+            assert_eq!(self.first.run("ctl node ls --quiet"), "");
+        }
     }
 
     fn a_node_is_uninstalled(&self) {

@@ -12,6 +12,7 @@ use proto::v1::{
 };
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::Code;
 
 use self::plan::{Known, Plan};
 use super::host::{self, Facts, SSH_LABEL, Script, packages};
@@ -27,6 +28,8 @@ use crate::ssh::{Destination, Session};
 const PAUSE: Duration = Duration::from_millis(250);
 /// How long an agent may still join after its connection to this command has ended.
 const LATE_JOIN: Duration = Duration::from_secs(5);
+/// How long the host may take to stop its agent, and the cluster to notice that.
+const NODE_DOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Install the agent on a host over ssh and join it to the cluster
 #[derive(Debug, clap::Args)]
@@ -163,6 +166,22 @@ async fn label(global: &Global, args: &Args, id: &str) -> Result<String, Command
         .name)
 }
 
+/// A node on a controller's host may be the last manager, whose removal is refused until it is down.
+async fn remove_by_force(global: &Global, id: String) -> Result<(), CommandError> {
+    let mut steer = crate::cmd::steer(global).await?;
+    let request = RemoveNodeRequest { node: id, force: true };
+    let until = Instant::now() + NODE_DOWN_TIMEOUT;
+    loop {
+        match steer.remove_node(request.clone()).await {
+            Ok(_) => return Ok(()),
+            Err(status) if status.code() == Code::FailedPrecondition && Instant::now() < until => {
+                sleep(PAUSE).await;
+            }
+            Err(status) => return Err(status.into()),
+        }
+    }
+}
+
 /// Whether the cluster may have a new node that a failure must remove.
 enum Joining {
     No,
@@ -281,9 +300,7 @@ impl Attempt<'_> {
                 _ => node.name == self.plan.name && !node.labels.contains_key(SSH_LABEL),
             };
             if let Some(node) = all.into_iter().find(is_ours) {
-                let request = RemoveNodeRequest { node: node.id, force: true };
-                crate::cmd::steer(self.global).await?.remove_node(request).await?;
-                break;
+                return remove_by_force(self.global, node.id).await;
             }
             sleep(PAUSE).await;
         }
