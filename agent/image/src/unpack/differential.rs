@@ -254,14 +254,19 @@ fn has_odd_sizes(archive: &[u8]) -> bool {
 }
 
 /// Whether busybox tells something else: of PAX headers it reads next to nothing, owners that have names it shows by those,
-/// and a whiteout with a target is a hard link to it.
+/// a whiteout with a target is a hard link to it, and a global header without a name counts as a block of zeros.
 fn is_beyond_busybox(archive: &[u8]) -> bool {
     let is_header = |block: &&[u8]| block.get(257..262) == Some(b"ustar");
     let has_name = |block: &[u8], at: usize| block.get(at).is_some_and(|first| *first != 0);
     let is_beyond = |block: &[u8]| {
         let kind = block.get(156);
         let has_target = matches!(kind, Some(0 | b'0' | b'7')) && has_name(block, 157);
-        kind == Some(&b'x') || has_target || has_name(block, 265) || has_name(block, 297)
+        let is_nameless_global = kind == Some(&b'g') && !has_name(block, 0);
+        kind == Some(&b'x')
+            || has_target
+            || is_nameless_global
+            || has_name(block, 265)
+            || has_name(block, 297)
     };
     archive.chunks(512).filter(is_header).any(is_beyond)
 }
@@ -296,6 +301,22 @@ fn whatever_our_reader_takes_looks_the_same_to_everybody() {
     assert!(failures.is_empty(), "{} of {taken} are read differently: {some:#?}", failures.len());
     // Otherwise there was nothing to compare.
     assert!(taken as u64 > count / 4, "only {taken} archives were taken");
+}
+
+#[test]
+fn global_headers_without_names_do_not_end_an_archive() {
+    let mut builder = tar::Builder::new(Vec::new());
+    for (kind, name) in [(b'g', &b""[..]), (b'g', b""), (b'0', b"file")] {
+        let mut header = tar::Header::new_ustar();
+        header.as_old_mut().name[..name.len()].copy_from_slice(name);
+        header.set_entry_type(tar::EntryType::new(kind));
+        header.set_cksum();
+        builder.append(&header, io::empty()).unwrap();
+    }
+    let bytes = builder.into_inner().unwrap();
+    assert_eq!(read(&bytes).unwrap().lines.len(), 1);
+    let (_, differences) = compare(&[bytes]);
+    assert!(differences.is_empty(), "{differences:?}");
 }
 
 #[test]
