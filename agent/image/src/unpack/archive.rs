@@ -3,7 +3,8 @@
 //! A pull parser of our own rather than the tar crate's, for three reasons: that one reads extension headers of any
 //! size into memory, splits PAX values at newlines, and passes over what it cannot parse. Where archive programs are
 //! known to disagree (two sizes, names stated twice, data behind a link, global headers that change entries) the archive
-//! is refused, so no scanner can have seen another tree than the one that is written here.
+//! is refused, so no scanner can have seen another tree than the one that is written here. One disagreement is accepted,
+//! because earlier versions accept it: libarchive reads data behind a hard link with a size and an unknown ustar version.
 
 use std::io::{self, BufRead, Read};
 

@@ -230,6 +230,7 @@ pub(crate) fn compare(archives: &[Vec<u8>]) -> (usize, Vec<Difference>) {
                     !(is_beyond || has_odd_sizes(bytes))
                 }
                 "GNU tar" => !has_odd_sizes(bytes),
+                "libarchive" => !has_sized_link_of_unknown_version(bytes),
                 _ => true,
             };
             let agrees = if view.gave_up { ours.starts_with(&view.lines) } else { ours == view.lines };
@@ -244,13 +245,22 @@ pub(crate) fn compare(archives: &[Vec<u8>]) -> (usize, Vec<Difference>) {
 /// Whether GNU tar may miss the next entry when it lists: behind what has a size and no data, and behind holes.
 fn has_odd_sizes(archive: &[u8]) -> bool {
     let has_no_data = |block: &&[u8]| matches!(block.get(156), Some(b'1'..=b'6'));
-    let is_odd = |block: &[u8]| {
-        let size = block.get(124..136).unwrap_or_default();
-        size.iter().any(|byte| !matches!(byte, b'0' | b' ' | 0))
-    };
     let has = |text: &[u8]| archive.windows(text.len()).any(|part| part == text);
     let has_record = has(b" size=");
-    has(b" GNU.sparse.") || archive.chunks(512).filter(has_no_data).any(|block| has_record || is_odd(block))
+    has(b" GNU.sparse.") || archive.chunks(512).filter(has_no_data).any(|block| has_record || has_size(block))
+}
+
+fn has_size(header: &[u8]) -> bool {
+    let size = header.get(124..136).unwrap_or_default();
+    size.iter().any(|byte| !matches!(byte, b'0' | b' ' | 0))
+}
+
+/// Whether libarchive reads data behind a hard link: it does if the header has a size and a ustar version other than `00`.
+fn has_sized_link_of_unknown_version(archive: &[u8]) -> bool {
+    archive.chunks(512).any(|block| {
+        let is_unknown = block.get(257..263) == Some(b"ustar\0") && block.get(263..265) != Some(b"00");
+        block.get(156) == Some(&b'1') && has_size(block) && is_unknown
+    })
 }
 
 /// Whether busybox tells something else: of PAX headers it reads next to nothing, owners that have names it shows by those,
@@ -317,6 +327,23 @@ fn global_headers_without_names_do_not_end_an_archive() {
     assert_eq!(read(&bytes).unwrap().lines.len(), 1);
     let (_, differences) = compare(&[bytes]);
     assert!(differences.is_empty(), "{differences:?}");
+}
+
+#[test]
+fn the_size_of_a_hard_link_hides_no_entry_whatever_the_ustar_version() {
+    for version in [b"00", b"01", b"\0\0"] {
+        let mut link = tar::Header::new_ustar();
+        link.as_ustar_mut().unwrap().version = *version;
+        link.set_entry_type(tar::EntryType::Link);
+        link.set_size(1);
+        let mut builder = tar::Builder::new(Vec::new());
+        builder.append_link(&mut link, "link", "target").unwrap();
+        builder.append_data(&mut tar::Header::new_ustar(), "file", io::empty()).unwrap();
+        let bytes = builder.into_inner().unwrap();
+        assert_eq!(read(&bytes).unwrap().lines.len(), 2);
+        let (_, differences) = compare(&[bytes]);
+        assert!(differences.is_empty(), "{version:?}: {differences:?}");
+    }
 }
 
 #[test]
