@@ -95,8 +95,20 @@ impl World {
         self.push_to(member, node);
     }
 
+    /// Ends the sessions of nodes that were removed. Their agents hear why when they register again.
+    fn end_orphaned_sessions(&mut self, member: usize) {
+        let Some(process) = &mut self.members[member].process else { return };
+        let orphans =
+            process.seats.extract_if(.., |node, seat| seat.welcome && process.state.node(node).is_none());
+        let lines: Vec<u64> = orphans.map(|(_, seat)| seat.line).collect();
+        for line in lines {
+            self.hang_up(line, true);
+        }
+    }
+
     /// Tells every agent of which something was touched.
     pub(crate) fn push(&mut self, member: usize) {
+        self.end_orphaned_sessions(member);
         let Some(process) = &mut self.members[member].process else { return };
         let version = process.state.version();
         let since = std::mem::replace(&mut process.pushed, version);
