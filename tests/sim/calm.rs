@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use agent_task::machine::Seen;
+use container_spec::mount::cluster::NAME_TAKEN;
 use controller_core::object::cluster_volume::ClusterVolume;
 use controller_core::spec::container;
 use controller_core::volume::cluster::group::{Group, Groups};
@@ -175,10 +176,16 @@ fn unsettled_volume(state: &State, volume: &ClusterVolume) -> Option<String> {
 /// Which volume is still on a drained node although another node can take it.
 fn undrained(state: &State) -> Option<String> {
     let groups = Groups::of(state);
+    // Only the target knows what it has, and it never overwrites that.
+    let is_name_taken = |name: &String| {
+        let failure = state.cluster_volume(name).and_then(|volume| volume.move_failure.as_ref());
+        failure.is_some_and(|failure| failure.reason.contains(NAME_TAKEN))
+    };
     let is_due = |group: &&Group<'_>| {
         state.node(&group.node).is_some_and(|node| node.availability == Availability::Drain)
             && group.names.iter().any(|name| state.cluster_volume(name).is_some_and(|it| !it.is_new()))
             && moves::drain_target(state, group, &BTreeMap::new()).is_ok()
+            && !group.names.iter().any(is_name_taken)
     };
     groups.iter().find(is_due).map(|group| format!("{:?} are still on a drained node", group.names))
 }

@@ -1,6 +1,8 @@
 //! Rules against spreading an overload: no node gets too many tasks, and the tasks of many silent nodes are not replaced at once.
 
-use controller_core::{Availability, Change, Command, Desired, GENERATION, NodeId, NodeStatus, State};
+use std::time::Duration;
+
+use controller_core::{Availability, Change, Command, Desired, GENERATION, Node, NodeId, NodeStatus, State};
 
 use super::Judge;
 use crate::member::Process;
@@ -51,15 +53,19 @@ impl Judge {
                 _ => continue,
             };
             if state.node(node).is_some_and(|node| node.is_ready()) {
+                // A node that this leader has never heard may have fallen silent long before the others.
+                let is_heard = |id: &NodeId| leader.heard.get(id) > Some(&leader.leads_since);
+                let has_just_registered =
+                    |other: &Node| plan.at.since(other.status_since) < Duration::from_secs(1);
                 let active = state
                     .nodes()
                     .filter(|other| other.is_ready() && other.availability != Availability::Drain);
-                let heard = active.filter(|other| leader.heard.get(&other.id) > Some(&leader.leads_since));
+                let heard = active.filter(|other| is_heard(&other.id) && !has_just_registered(other));
                 let together =
                     heard.filter(|other| silence(&other.id).abs_diff(silence(node)) <= SECOND).count();
                 // Outages are recorded only once every controller, a new one too, has said that it can read them.
                 let is_recorded = state.behind(GENERATION).is_none();
-                if is_recorded && together >= 2 && 2 * together >= state.nodes().count() {
+                if is_recorded && is_heard(node) && together >= 2 && 2 * together >= state.nodes().count() {
                     let what = format!("{node} is one of {together}");
                     return Err(Broken::new("nodes that fall silent together keep their tasks", what));
                 }
