@@ -66,13 +66,13 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
             format!("ctl volume rename {} {name}", other.name),
         );
     }
+    let is_handover_unconfirmed = volume.pending.is_some() && on_other_disk(state, volume).is_some();
     from_trash(state, volume, |entry| entry.is_live && entry.epoch >= volume.epoch)
         .or_else(|| from_copy(state, volume))
-        .or_else(|| from_other_disk(state, volume).filter(|_| volume.pending.is_some()))
+        .or_else(|| from_earlier_state(state, volume).filter(|_| is_handover_unconfirmed))
         .or_else(|| from_trash(state, volume, |entry| entry.epoch >= volume.epoch))
         .or_else(|| from_backup(state, volume))
-        .or_else(|| from_other_disk(state, volume))
-        .or_else(|| from_set_aside(state, volume))
+        .or_else(|| from_earlier_state(state, volume))
         .or_else(|| from_trash(state, volume, |_| true))
         .unwrap_or_else(start_empty)
 }
@@ -120,28 +120,33 @@ fn from_copy(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
     }
 }
 
-/// The source of a move has its data until the target has been seen to use its own.
-fn from_other_disk(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
-    let sources = volume.copies.iter().filter(|(_, copy)| copy.handed_over != 0 && !copy.is_wanted);
-    let disks = sources.map(|(id, copy)| (id, &copy.handed_over)).chain(&volume.other_data);
-    let (_, node) = disks.filter_map(|(id, epoch)| Some((epoch, &state.node(id)?.name))).max()?;
-    Some(advise(
-        format!("node {node} has another state of it"),
-        format!("ctl volume adopt --node {node} {}", volume.name),
-    ))
+/// The latest of the states that tasks have written to, whether it is on a disk, set aside or in a trash.
+fn from_earlier_state(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+    let outside_trash = set_aside(state, volume).into_iter().chain(on_other_disk(state, volume));
+    let (epoch, remedy) = outside_trash.max_by_key(|(epoch, _)| *epoch)?;
+    from_trash(state, volume, |entry| entry.is_live && entry.id == volume.id && entry.epoch > epoch)
+        .or(Some(remedy))
 }
 
-fn from_set_aside(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+/// With its epoch. The source of a move has its data until the target has been seen to use its own.
+fn on_other_disk(state: &State, volume: &ClusterVolume) -> Option<(u64, Remedy)> {
+    let sources = volume.copies.iter().filter(|(_, copy)| copy.handed_over != 0 && !copy.is_wanted);
+    let disks = sources.map(|(id, copy)| (id, &copy.handed_over)).chain(&volume.other_data);
+    let (epoch, node) = disks.filter_map(|(id, epoch)| Some((*epoch, &state.node(id)?.name))).max()?;
+    let command = format!("ctl volume adopt --node {node} {}", volume.name);
+    Some((epoch, advise(format!("node {node} has another state of it"), command)))
+}
+
+/// With its epoch.
+fn set_aside(state: &State, volume: &ClusterVolume) -> Option<(u64, Remedy)> {
     let prefix = format!("{}.kept-{}-", volume.name, volume.id / 1000);
     let nodes = state.protection.trash.iter().filter_map(|(id, trash)| Some((&state.node(id)?.name, trash)));
     let all = nodes.flat_map(|(node, trash)| trash.set_aside.iter().map(move |kept| (node, kept)));
-    let (_, node, kept) = all
+    let (epoch, node, kept) = all
         .filter_map(|(node, kept)| Some((kept.strip_prefix(&prefix)?.parse::<u64>().ok()?, node, kept)))
         .max()?;
-    Some(advise(
-        format!("node {node} has kept an earlier state of it"),
-        format!("ctl volume rename --replace --node {node} {kept} {}", volume.name),
-    ))
+    let command = format!("ctl volume rename --replace --node {node} {kept} {}", volume.name);
+    Some((epoch, advise(format!("node {node} has kept an earlier state of it"), command)))
 }
 
 fn from_backup(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
