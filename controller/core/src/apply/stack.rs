@@ -34,6 +34,10 @@ pub(super) fn change(
     next.begin();
     // A stack that is removed and deployed again must not have the version of an old plan.
     stack.version = next.version;
+    if !matches!(step, StackStep::Advance { .. }) {
+        // A task may wait for a node that also suits services which the deploy will now not create.
+        next.index.placement = next.version;
+    }
     let is_removed = stack.rollout.is_none() && stack.revisions.last().is_some_and(is_removal);
     if let StackStep::Begin { revision, .. } = step {
         super::preview::keep_for_successor(&mut next, name);
