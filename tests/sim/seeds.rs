@@ -85,7 +85,7 @@ fn data_survives_restores_removals_and_lost_disks() {
 /// In these runs hosts join again during a move or a restore, and controllers are restored several times.
 #[test]
 fn data_survives_rare_orders_of_events() {
-    for seed in ["60", "83", "257", "591", "949", "1524", "1700", "3694", "3776"] {
+    for seed in ["60", "83", "257", "591", "949", "1524", "1700", "3694", "3776", "138965751"] {
         let output = sim(&["recovery", "1", seed]);
         assert!(output.status.success(), "{}", text(&output));
     }
@@ -127,5 +127,19 @@ fn a_move_does_not_wait_for_a_job_on_another_node() {
 #[test]
 fn an_earlier_update_may_roll_back_during_a_deploy() {
     let output = sim(&["1", "674418128"]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+/// In this run an agent registers while the removal of its node waits for a slow disk.
+#[test]
+fn a_node_that_is_removed_during_its_session_ends_its_tasks() {
+    let output = sim(&["1", "138965568"]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+/// In this run a task waits for a node that also suits a service which its failed deploy never creates.
+#[test]
+fn a_task_is_placed_once_its_deploy_has_failed() {
+    let output = sim(&["1", "710000297"]);
     assert!(output.status.success(), "{}", text(&output));
 }

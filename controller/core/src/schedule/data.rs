@@ -9,14 +9,14 @@ use super::{refusal, say};
 use crate::apply::carry_out;
 use crate::command::Change;
 use crate::ids::NodeId;
-use crate::object::{Desired, Node, Service, Task};
+use crate::object::{Desired, Node, Service, Task, Volume};
 use crate::placement::{self, ability};
 use crate::schedule;
 use crate::spec::ServiceSpec;
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::cluster::group::Group;
-use crate::volume::{self, Source, cluster, group, protection};
+use crate::volume::{self, Source, cluster, colocation, group, protection};
 
 /// Whether a task is placed here and not with its like.
 pub(super) fn has_data(state: &State, task: &Task) -> bool {
@@ -80,11 +80,17 @@ fn choose(
     if protection::is_learning(state) {
         return Err("waits for all nodes to tell the restored controllers what data they have".to_owned());
     }
-    if let Some(volume) = cluster::of_slot(state, &task.spec, task.slot).find(|volume| volume.stops_tasks()) {
+    // A task that starts on the node that its group is leaving would leave its new volumes behind.
+    let is_leaving =
+        |record: &Arc<Volume>| state.known_volume(&record.name).filter(|volume| volume.is_finishing());
+    let stopped = cluster::of_slot(state, &task.spec, task.slot).find(|volume| volume.stops_tasks());
+    if let Some(volume) =
+        stopped.or_else(|| colocation::volumes(state, &service.spec)?.iter().find_map(is_leaving))
+    {
         let what = if volume.is_finishing() { "moved" } else { "restored" };
         return Err(format!("waits for its data: volume {} is being {what}", volume.name));
     }
-    crate::volume::colocation::tasks_to_join(state, &task.spec, task.slot)
+    colocation::tasks_to_join(state, &task.spec, task.slot)
         .map_err(|owner| format!("waits for a task of {owner}, whose namespaces it joins"))?;
     let drained = cluster::drained_holder(state, task).and_then(|node| problem.ordinal(&node.id));
     let drained = drained.filter(|ordinal| fits_while_drained(&problem.rows[*ordinal], need));
@@ -144,7 +150,9 @@ fn needs_of_group(state: &State, need: &Need, service: &Service, slot: u32) -> O
     let stack = state.stack_of(&service.spec.container)?;
     let locate = |name: &str| volume::locate(state, &stack.name, name);
     let mut own = volume::sources(&service.spec.name, &service.spec.options, slot);
-    if service.spec.affinity.group.is_empty() || need.beside.is_some() {
+    // Services whose data is on several nodes run apart.
+    let is_colocated = |spec: &ServiceSpec| colocation::volumes(state, spec).is_some();
+    if service.spec.affinity.group.is_empty() || need.beside.is_some() || !is_colocated(&service.spec) {
         own.find(|source| source.can_be_claimed() && locate(&source.name).is_none())?;
     }
     let specs: Vec<&ServiceSpec> = match stack.wanted() {
@@ -155,7 +163,7 @@ fn needs_of_group(state: &State, need: &Need, service: &Service, slot: u32) -> O
         locate(&source.name).map_or(source.can_be_claimed(), |known| known.nodes.len() == 1)
     };
     let own = specs.iter().copied().find(|spec| spec.name == service.spec.name).unwrap_or(&service.spec);
-    let group = group::of(own, slot, &specs, ties);
+    let group = group::of(own, slot, &specs, ties, is_colocated);
     let mut shared = need.clone();
     shared.volumes.extend(group.volumes.iter().filter_map(|name| locate(name)));
     let others = || group.services.iter().filter(|other| other.name != service.spec.name);

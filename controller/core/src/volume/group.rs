@@ -26,12 +26,13 @@ pub struct Group<'a> {
 }
 
 /// The group of a slot of `first`, among the services of its stack. `ties` says which volumes are on one node only, or
-/// will be.
+/// will be. `is_colocated` says whether a service of a colocated group runs with the others.
 pub fn of<'a>(
     first: &'a ServiceSpec,
     slot: u32,
     stack: &[&'a ServiceSpec],
     ties: impl Fn(&Source<'_>) -> bool,
+    is_colocated: impl Fn(&ServiceSpec) -> bool,
 ) -> Group<'a> {
     let pinning = |spec: &'a ServiceSpec| sources(&spec.name, &spec.options, slot).filter(Source::pins);
     let mut others: Vec<&ServiceSpec> =
@@ -39,8 +40,12 @@ pub fn of<'a>(
     let mut group = Group::default();
     let mut found = vec![first];
     while let Some(spec) = found.pop() {
-        if !spec.affinity.group.is_empty() {
-            found.extend(others.extract_if(.., |other| other.affinity.group == spec.affinity.group));
+        let is_member = |other: &ServiceSpec| other.affinity.group == spec.affinity.group;
+        if !spec.affinity.group.is_empty()
+            && others.iter().any(|other| is_member(other))
+            && is_colocated(spec)
+        {
+            found.extend(others.extract_if(.., |other| is_member(other)));
         }
         for source in pinning(spec) {
             if group.volumes.insert(source.name.clone()) && ties(&source) {

@@ -127,6 +127,26 @@ fn a_tie_follows_the_data_and_only_a_namespace_is_refused_for_it() {
 }
 
 #[test]
+fn a_group_whose_data_has_come_to_be_on_several_nodes_runs_apart() {
+    let mut specs = vec![
+        mounting("proxy", 1, &[SOCKET]),
+        mounting("a", 1, &["src=a,dst=/d", "src=new,dst=/new"]),
+        mounting("b", 1, &["src=b,dst=/d"]),
+    ];
+    let mut cluster = deployed([]);
+    let apart = plan(&cluster, &mut specs.clone(), &[("n1", "a"), ("n3", "b")]).unwrap();
+    plan(&cluster, &mut specs, &[]).unwrap();
+    assert!(specs.iter().all(|spec| !spec.affinity.group.is_empty()));
+    cluster.must(&Command::LocateVolumes { volumes: apart.records });
+    for spec in specs {
+        cluster.create(spec);
+    }
+    cluster.settle();
+    assert_eq!([nodes(&cluster, "a"), nodes(&cluster, "b")], [["n1"], ["n3"]]);
+    assert_eq!(cluster.running("proxy"), 1);
+}
+
+#[test]
 fn nested_paths_and_devices_choose_the_node() {
     let device = Device { host: "/dev/dri".into(), container: String::new(), access: String::new() };
     let play = with_options(mounting("play", 1, &["type=bind,src=/m,dst=/m,ro"]), |options| {

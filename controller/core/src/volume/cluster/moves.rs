@@ -219,6 +219,12 @@ fn next(
             false => Ok(None),
         };
     }
+    // A node may report the anonymous volume of a new task after the tasks were told to stop.
+    let mut names =
+        group.filter(|_| moving.phase != MovePhase::Copying).into_iter().flat_map(|group| &group.names);
+    if let Some(other) = names.find(|name| !moving.volumes.contains(name)) {
+        return Err(format!("its tasks mount {} too by now", crate::object::volume::title(other)));
+    }
     if is_finishing {
         return match moving.limits.max_pause.filter(|limit| is_over(moving.since.plus(*limit))) {
             Some(limit) => Err(format!("its tasks were stopped for longer than --max-pause, {limit:?}")),
@@ -229,9 +235,6 @@ fn next(
         return Err(format!("node {} is no longer drained", source.name));
     }
     let Some(group) = group.filter(|_| moving.phase == MovePhase::Precopied) else { return Ok(None) };
-    if let Some(other) = group.names.iter().find(|name| !moving.volumes.contains(name)) {
-        return Err(format!("its tasks mount {} too by now", crate::object::volume::title(other)));
-    }
     if let Some(reason) = group.refusal(state, target, true) {
         return Err(reason);
     }

@@ -12,7 +12,7 @@ impl<'a> Surveyor<'a> {
         let ties = |source: &Source<'_>| {
             self.located.get(&source.name).map_or(source.can_be_claimed(), |nodes| nodes.len() == 1)
         };
-        let group = group::of(spec, slot, self.specs, ties);
+        let group = group::of(spec, slot, self.specs, ties, |_| true);
         let constraints: Vec<_> = group.services.iter().flat_map(|spec| spec.constraints()).collect();
         let mut places: Vec<_> = group.volumes.iter().filter_map(|name| self.located.get(name)).collect();
         let mut reserved = Resources::default();
