@@ -1,6 +1,6 @@
 //! What a cluster must come to once nothing goes wrong any more, and what keeps it from there, in words.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use agent_task::machine::Seen;
 use container_spec::mount::cluster::NAME_TAKEN;
@@ -8,7 +8,7 @@ use controller_core::object::cluster_volume::ClusterVolume;
 use controller_core::spec::container;
 use controller_core::volume::cluster::group::{Group, Groups};
 use controller_core::volume::cluster::{failover, moves};
-use controller_core::{Availability, Service, State, TaskState, schedule};
+use controller_core::{Availability, Service, State, Task, TaskState, schedule, volume};
 
 use crate::judge::one_off::OneOffs;
 use crate::member::Member;
@@ -119,7 +119,9 @@ impl World {
             let refuses = |node| schedule::refusal(state, task, node, None).is_some();
             task.is_unplaced()
                 && !task.message.is_empty()
-                && (state.nodes().all(|node| refuses(&node.id)) || colocation::lacks_owner(state, task))
+                && (state.nodes().all(|node| refuses(&node.id))
+                    || colocation::lacks_owner(state, task)
+                    || shares_a_new_volume_with_a_waiting_task(state, task))
         };
         let waiting = state.tasks_of_service(&service.id).filter(is_full).count();
         if waiting == 0 && service.update.state.is_active() {
@@ -158,6 +160,18 @@ impl World {
         }
         None
     }
+}
+
+/// A new volume is created only on a node that suits all who mount it, so they wait together while there is none.
+fn shares_a_new_volume_with_a_waiting_task(state: &State, task: &Task) -> bool {
+    let Some(stack) = state.stack_of(&task.spec.container) else { return false };
+    let new_volumes = |task: &Task| -> BTreeSet<String> {
+        let names = volume::sources_of(task).map(|source| source.name);
+        names.filter(|name| volume::locate(state, &stack.name, name).is_none()).collect()
+    };
+    let mut waiting = state.tasks().filter(|other| other.service != task.service && other.is_unplaced());
+    task.message.starts_with("waits for its data")
+        && waiting.any(|other| !new_volumes(other).is_disjoint(&new_volumes(task)))
 }
 
 /// Why a cluster volume is not at rest with all its copies. One whose node is gone waits for an operator.
