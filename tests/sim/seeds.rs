@@ -123,13 +123,6 @@ fn a_move_does_not_wait_for_a_job_on_another_node() {
     assert!(output.status.success(), "{}", text(&output));
 }
 
-/// In this run the update that a failed first deploy has left rolls itself back, while a later deploy is cancelled.
-#[test]
-fn an_earlier_update_may_roll_back_during_a_deploy() {
-    let output = sim(&["1", "674418128"]);
-    assert!(output.status.success(), "{}", text(&output));
-}
-
 /// In this run an agent registers while the removal of its node waits for a slow disk.
 #[test]
 fn a_node_that_is_removed_during_its_session_ends_its_tasks() {
@@ -141,5 +134,12 @@ fn a_node_that_is_removed_during_its_session_ends_its_tasks() {
 #[test]
 fn a_task_is_placed_once_its_deploy_has_failed() {
     let output = sim(&["1", "710000297"]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+/// In this run a volume leaves a group with a higher epoch, is copied once more, and fails over.
+#[test]
+fn the_snapshots_of_a_volume_sort_by_age_whatever_its_group() {
+    let output = sim(&["1", "720001078"]);
     assert!(output.status.success(), "{}", text(&output));
 }

@@ -138,6 +138,8 @@ impl ClusterVolumes {
     /// An unchanged volume is not reported, so only this node knows how little a failover would lose.
     async fn tell_age(&self, group: &[Assigned]) -> Result<(), Fault> {
         let mut all = Vec::new();
+        // A higher epoch in a name is from a former group, and does not tell when the snapshot was taken.
+        let highest_epoch = group.iter().map(|member| member.epoch).max().unwrap_or_default();
         for member in group {
             let Some(stored) = self.store().stored(&member.name).filter(|stored| stored.is_image) else {
                 continue;
@@ -157,7 +159,7 @@ impl ClusterVolumes {
                 noted.or_else(|| snapshots.last().filter(|_| member.snapshot.is_empty()).map(by_name));
             let counts = |current: &Current| {
                 is_of_this_epoch
-                    && (snapshot_name::epoch(&current.snapshot) >= member.epoch
+                    && ((member.epoch..=highest_epoch).contains(&snapshot_name::epoch(&current.snapshot))
                         || current.snapshot == member.snapshot)
             };
             all.extend(current.filter(counts).map(|current| copied(member, &current)));

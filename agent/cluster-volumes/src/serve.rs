@@ -190,6 +190,8 @@ impl ClusterVolumes {
     pub(super) fn next_snapshot(last: &mut u64, existing: &[String], epoch: u64, label: &str) -> String {
         let newest = existing.iter().map(|name| snapshot_name::time(name)).max().unwrap_or_default();
         *last = agent_base::now_ms().max(newest + 1).max(*last + 1);
+        // A volume may have left a group with a higher epoch. The controllers would ignore copies with a lower name.
+        let epoch = existing.iter().map(|name| snapshot_name::epoch(name)).fold(epoch, u64::max);
         snapshot_name::new(epoch, *last, label)
     }
 
@@ -397,4 +399,11 @@ impl Transfer for ClusterVolumes {
             outcome: self.outcome(&request.get_ref().ticket)?.into(),
         }))
     }
+}
+
+#[test]
+fn a_new_snapshot_sorts_last_after_its_volume_has_left_a_group_with_a_higher_epoch() {
+    let existing = [snapshot_name::new(5, 1000, "")];
+    assert!(ClusterVolumes::next_snapshot(&mut 0, &existing, 1, "") > existing[0]);
+    assert_eq!(snapshot_name::epoch(&ClusterVolumes::next_snapshot(&mut 0, &existing, 6, "")), 6);
 }

@@ -31,6 +31,7 @@ pub(super) struct Puller {
 #[derive(Debug, Clone)]
 struct Round {
     began: Time,
+    epoch: u64,
     snapshot: String,
     /// For each volume, and whether it is an image.
     data: Vec<(Data, bool)>,
@@ -151,10 +152,13 @@ impl World {
             }
             data.push((volume.data.clone(), volume.is_image));
         }
-        let epoch = group.iter().map(|member| member.epoch).max()?;
+        let earlier =
+            group.iter().filter_map(|member| Some(holder.volumes.get(&member.name)?.snapshot_epoch));
+        let epoch = group.iter().map(|member| member.epoch).chain(earlier).max()?;
         let snapshot = format!("{epoch:08}-{:014}", self.now);
         for (member, (data, _)) in group.iter().zip(&data) {
             self.judge.histories.snapshot(&member.name, &snapshot, data.content);
+            self.hosts[source].volumes.get_mut(&member.name)?.snapshot_epoch = epoch;
         }
         // The source of a move stays a copy, with its last snapshot.
         for (member, (data, _)) in group.iter().zip(&data).filter(|(_, (_, is_image))| is_final && *is_image)
@@ -165,7 +169,7 @@ impl World {
                 .snapshots
                 .insert(snapshot.clone(), data.clone());
         }
-        Some(Round { began: self.now, snapshot, data })
+        Some(Round { began: self.now, epoch, snapshot, data })
     }
 
     fn store(&mut self, host: usize, group: &[VolumeAssignment], round: &Round, is_final: bool) {
@@ -173,6 +177,7 @@ impl World {
             let volume = self.hosts[host].volumes.entry(member.name.clone()).or_default();
             volume.mark = Some(Mark::new(member, Access::Copy));
             volume.is_image = *is_image;
+            volume.snapshot_epoch = round.epoch;
             if *is_image {
                 let may_be_promoted =
                     |name: &str| member.copy_interval_ms != 0 && rules::copy_keeps(name, &member.snapshot);

@@ -26,6 +26,8 @@ pub(crate) struct Volume {
     pub(super) mark: Option<Mark>,
     pub(super) is_image: bool,
     pub(super) snapshots: BTreeMap<String, Data>,
+    /// The epoch in the name of the last snapshot that was taken or received here.
+    pub(super) snapshot_epoch: u64,
     /// Its files were copied while they changed.
     pub(super) is_torn: bool,
 }
