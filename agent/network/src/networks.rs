@@ -423,7 +423,7 @@ impl Networks {
         all
     }
 
-    fn entries(&self) -> Guard<'_, BTreeMap<String, Arc<Entry>>> {
+    pub(super) fn entries(&self) -> Guard<'_, BTreeMap<String, Arc<Entry>>> {
         self.inner.entries.lock()
     }
 

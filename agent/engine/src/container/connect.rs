@@ -18,6 +18,7 @@ impl Networking {
         entry: &Arc<Entry>,
         mut endpoint: EndpointSpec,
     ) -> Result<(), EngineError> {
+        self.networks.await_known(std::slice::from_ref(&endpoint)).await;
         let network = self.networks.find(&endpoint.network)?;
         if network.spec().pools.is_empty() {
             let rule = format!("network {} can only be chosen when a container is created", network.name());

@@ -183,6 +183,7 @@ impl Creator {
         image: Image,
         known: Vec<MountedImage>,
     ) -> Result<Record, EngineError> {
+        self.networking.networks.await_known(&config.networks).await;
         self.networking.resolve_networks(&mut config)?;
         self.ports.publish_exposed(&mut config, &image)?;
         let modes = &mut config.isolation.namespaces;

@@ -216,6 +216,37 @@ fn containers_are_on_a_network_of_the_host_itself_by_macvlan() {
 }
 
 #[test]
+fn a_container_can_be_created_on_an_overlay_network_that_is_still_on_its_way_to_the_node() {
+    on_a_host(async |host| {
+        let engine = host.open().await;
+        let overlay = |name: &str, subnet: &str| {
+            let pool = AddressPool {
+                subnet: subnet.parse().unwrap(),
+                gateway: None,
+                range: None,
+                reserved: BTreeMap::new(),
+            };
+            let spec = NetworkSpec {
+                name: name.into(),
+                driver: Driver::Overlay,
+                pools: vec![pool],
+                ..NetworkSpec::default()
+            };
+            (format!("{name}-id"), spec)
+        };
+        let ingress = overlay("ingress", "10.5.0.0/24");
+        engine.set_cluster_networks([ingress.clone()].into()).await.unwrap();
+        let arrive = async {
+            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+            engine.set_cluster_networks([ingress, overlay("late", "10.6.0.0/24")].into()).await.unwrap();
+        };
+        let (created, ()) = tokio::join!(engine.create(sleeper(vec![on("late")])), arrive);
+        created.unwrap();
+        engine.shutdown(true).await.unwrap();
+    });
+}
+
+#[test]
 fn what_cannot_be_is_refused_before_anything_is_made() {
     on_a_host(async |host| {
         let engine = host.open().await;
