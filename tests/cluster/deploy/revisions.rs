@@ -43,7 +43,11 @@ fn with_app(steps: impl FnOnce(&Project<'_>)) {
     steps(&app);
     app.ctl("stack rm app");
     assert_eq!((app.names("service"), app.names("stack")), (vec![], vec![]));
-    assert!(!app.names("network").iter().any(|name| name.starts_with("app_")));
+    assert!(!app.ctl("network ls --cluster").contains("app_"));
+    wait::until("the node forgets the stack's network", SOON, || match app.names("network") {
+        names if names.iter().any(|name| name.starts_with("app_")) => Err(names.join(" ")),
+        _ => Ok(()),
+    });
 }
 
 #[test]
