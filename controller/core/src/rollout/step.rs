@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, fmt::Display};
 
-use super::{MAX_CLOCK_LEAD, Next, handover, next};
+use super::{MAX_CLOCK_LEAD, Next, handover, next, verdicts};
 use crate::{
     apply::try_apply,
     command::Command,
+    convergence::Convergence,
     ids::ServiceId,
     object::{ImageSource, Login, Stack, StackContent, StackService, StackState, StackStep, is_of_stack},
     refusal::Refusal,
@@ -29,7 +30,7 @@ pub trait Deployer {
 /// `at` is from a [`crate::Clock`], as the times of tasks are that it is compared with.
 pub fn step(deployer: &mut impl Deployer, state: &State, stack: &Stack, at: Timestamp) -> Option<Command> {
     let rollout = stack.rollout.as_ref()?;
-    let (step, commands) = match next(state, stack, at)? {
+    let (mut step, commands) = match next(state, stack, at)? {
         // The wait starts again by this leader's clock.
         Next::Wait(_) if rollout.stepped_at.since(at) > MAX_CLOCK_LEAD => {
             (StackStep::Advance { applied: Vec::new(), skipped: BTreeMap::new() }, Vec::new())
@@ -42,7 +43,39 @@ pub fn step(deployer: &mut impl Deployer, state: &State, stack: &Stack, at: Time
         Next::Undo(reason) => (failure(state, stack, reason), Vec::new()),
         Next::Finish { cleanup, problems } => (StackStep::Finish { problems }, cleanup),
     };
+    if let StackStep::Advance { skipped, .. } = &mut step {
+        skipped.extend(overwritten_failures(state, stack, &commands, at));
+    }
     Some(Command::ChangeStack { name: stack.name.clone(), version: stack.version, step, commands, at })
+}
+
+/// The services that an undo could not restore and that `commands` update again, each with why it failed. Giving up a
+/// port or a route is such an update, and its success would hide the failure.
+fn overwritten_failures(
+    state: &State,
+    stack: &Stack,
+    commands: &[Command],
+    at: Timestamp,
+) -> BTreeMap<String, String> {
+    let (Some(rollout), Some(content)) = (&stack.rollout, stack.wanted()) else { return BTreeMap::new() };
+    let updated = commands.iter().filter_map(|command| match command {
+        Command::UpdateService { spec, .. } if rollout.applied.contains_key(&spec.name) => Some(&spec.name),
+        _ => None,
+    });
+    let updated: Vec<&String> = updated.collect();
+    if updated.is_empty() || !is_undo(stack) {
+        return BTreeMap::new();
+    }
+    let verdicts = verdicts(state, stack, rollout, content, at);
+    let failure = |name: &String| match verdicts.get(name.as_str())? {
+        Convergence::Failed { reason, .. } => Some((name.clone(), reason.clone())),
+        _ => None,
+    };
+    updated.into_iter().filter_map(failure).collect()
+}
+
+fn is_undo(stack: &Stack) -> bool {
+    stack.revisions.last().is_some_and(|last| last.state == StackState::RollingBack)
 }
 
 fn failure(state: &State, stack: &Stack, reason: String) -> StackStep {
@@ -62,7 +95,6 @@ fn apply(
     services: &[&StackService],
     at: Timestamp,
 ) -> (StackStep, Vec<Command>) {
-    let is_undo = stack.revisions.last().is_some_and(|last| last.state == StackState::RollingBack);
     let mut trial = state.clone();
     let mut commands = Vec::new();
     let mut applied = Vec::new();
@@ -76,7 +108,7 @@ fn apply(
                 commands.extend(more);
                 applied.push(name);
             }
-            Err(why) if is_undo => drop(skipped.insert(name, why.to_string())),
+            Err(why) if is_undo(stack) => drop(skipped.insert(name, why.to_string())),
             Err(why) => return (failure(state, stack, format!("service {name}: {why}")), Vec::new()),
         }
     }

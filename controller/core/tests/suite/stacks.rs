@@ -221,3 +221,48 @@ fn failed_deploys_never_push_out_the_revisions_that_worked() {
     assert_eq!(numbers, [1, 2, 23, 24, 25, 26, 27, 28, 29, 30]);
     assert_eq!(stack.rollback_target(None).map(|revision| revision.number), Some(1));
 }
+
+#[test]
+fn an_undo_reports_a_service_that_was_not_restored_and_then_released_a_port() {
+    let mut cluster = Cluster::new(1);
+    cluster.images.insert("broken".into(), Behaviour::Crash);
+    let port = PublishedPort { published: 8080, target: 80, ..PublishedPort::default() };
+    let mut new_web = service("web", &[]);
+    new_web.spec.ports = vec![port];
+    cluster.create(new_web.spec.clone());
+    cluster.settle();
+
+    let mut old_web = service("web", &[]);
+    old_web.spec.container.image = "broken".into();
+    let mut old_proxy = service("proxy", &[]);
+    old_proxy.spec.ports = vec![port];
+    let before = Arc::new(StackContent { services: vec![old_web, old_proxy], ..StackContent::default() });
+    let StackStep::Begin { revision, pending, .. } = begin(vec![new_web]) else { unreachable!() };
+    for step in [
+        StackStep::Begin { revision, before, pending },
+        StackStep::Advance { applied: vec!["web".into()], skipped: BTreeMap::new() },
+        StackStep::Undo { reason: "cancelled".into() },
+    ] {
+        cluster.must(&change(&cluster, step, Vec::new()));
+    }
+
+    take_step(&mut cluster);
+    cluster.run(Duration::from_secs(60));
+    // Any step between the rollback of `web` and its release, such as that of a third service.
+    let idle = StackStep::Advance { applied: Vec::new(), skipped: BTreeMap::new() };
+    cluster.must(&change(&cluster, idle, Vec::new()));
+    for _ in 0..60 {
+        cluster.run(Duration::from_secs(1));
+        take_step(&mut cluster);
+    }
+
+    assert_eq!(cluster.service("proxy").spec.ports, [port]);
+    let last = cluster.state.stack("app").unwrap().revisions.last().unwrap();
+    assert_eq!(last.state, StackState::Failed);
+    assert!(last.message.contains("rolling back failed too: service web: "), "{}", last.message);
+}
+
+fn take_step(cluster: &mut Cluster) {
+    let now = cluster.now;
+    crate::takeover::take_step(cluster, now);
+}

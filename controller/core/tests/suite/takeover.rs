@@ -79,7 +79,7 @@ fn change(cluster: &mut Cluster, step: StackStep, at: Timestamp) {
     cluster.must(&Command::ChangeStack { name: "app".into(), version, step, commands: Vec::new(), at });
 }
 
-fn take_step(cluster: &mut Cluster, at: Timestamp) {
+pub(crate) fn take_step(cluster: &mut Cluster, at: Timestamp) {
     let stack = cluster.state.stack("app").unwrap();
     if let Some(command) = step::step(&mut Anonymous(&mut cluster.ids), &cluster.state, stack, at) {
         cluster.must(&command);
