@@ -9,7 +9,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use agent_runtime::process::UnmappedUsers;
 
@@ -21,6 +20,7 @@ use super::interface::{self, Interface, host_end, overlay_end};
 use super::netns::{self, Netns};
 use super::networks::Networks;
 use super::options::Options;
+use super::propagation::wait_until;
 use super::reaper::Plug;
 use super::spec::{Driver, EndpointSpec};
 use super::subnet::container_mac;
@@ -33,9 +33,6 @@ const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
 /// Most link-local addresses of one interface.
 const MAX_LINK_LOCAL: usize = 64;
 
-/// How long a network that was just created may take from the controllers to this node.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
-
 impl Networks {
     /// On a node of a cluster, waits a moment for those of these networks that it has not heard of.
     pub async fn await_known(&self, wanted: &[EndpointSpec]) {
@@ -43,10 +40,7 @@ impl Networks {
             |spec: &EndpointSpec| matches!(self.find(&spec.network), Err(NetworkError::NotFound(_)));
         // Every cluster has at least its ingress network.
         let is_in_cluster = || self.entries().values().any(|entry| entry.driver() == Driver::Overlay);
-        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-        while wanted.iter().any(is_missing) && is_in_cluster() && Instant::now() < deadline {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait_until(|| !wanted.iter().any(is_missing) || !is_in_cluster()).await;
     }
 
     /// Gives a container these interfaces and no others, in a namespace that is made if it is not there; answers them

@@ -24,6 +24,7 @@
 //! | `watcher` | notices when somebody flushes it |
 //! | `tunnel` | encrypted ways to other nodes |
 //! | `overlay` | the cluster's networks |
+//! | `propagation` | waiting until a change to one of them has reached this node |
 //! | `teams` | whose tasks are kept from others on the ingress network |
 //! | `uplink` | the default route, and how large packets may be |
 //! | `floating` | addresses that move between hosts |
@@ -86,6 +87,7 @@ pub mod overlay;
 mod parked;
 mod pool;
 mod port;
+pub mod propagation;
 mod publisher;
 mod range;
 mod reaper;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_engine::network::propagation::{PROPAGATION_TIMEOUT, wait_until};
 use agent_engine::network::spec::{AddressPool, Driver, NetworkInfo, NetworkSpec};
 use agent_engine::{Engine, PruneFilter};
 use proto::v1;
@@ -15,8 +16,6 @@ use crate::error::ApiError;
 pub(crate) const INGRESS_OPTION: &str = "roadstead.ingress";
 /// How long a removal waits for the tasks of removed services to stop.
 const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long an answer waits for a change to get from this host to the cluster, or back.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether it is the cluster's default network.
 pub(crate) fn is_ingress(spec: &NetworkSpec) -> bool {
@@ -88,6 +87,7 @@ pub(crate) async fn create(
     });
     let made = call!(cluster, control.create_network(v1::CreateNetworkRequest { spec }))?;
     let id = made.network.unwrap_or_default().id;
+    // The client's next request, such as `docker network inspect`, must find it on this host.
     wait_until(|| engine.network(&id).is_ok()).await;
     Ok(id)
 }
@@ -131,12 +131,4 @@ pub(crate) async fn prune(cluster: &Cluster, filter: &PruneFilter) -> Vec<String
         }
     }
     removed
-}
-
-/// Lets the client's next request, such as `docker run --network`, find the change on this host.
-async fn wait_until(is_known: impl Fn() -> bool) {
-    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
-    while !is_known() && Instant::now() < deadline {
-        sleep(Duration::from_millis(10)).await;
-    }
 }
