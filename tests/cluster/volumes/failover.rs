@@ -132,6 +132,35 @@ fn without_on_loss_a_failover_is_asked_for_and_says_what_it_loses() {
 }
 
 #[test]
+fn a_failover_has_the_newest_copy_of_a_volume_that_was_mounted_beside_one_with_a_higher_epoch() {
+    on_nodes(2, |app| {
+        let volume = "{driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1s}}";
+        let deploy = |mounts: &str| {
+            app.deploy(&format!(
+                "services: {{db: {{<<: *task, volumes: [{mounts}]}}}}\nvolumes: {{moved: {volume}, data: {volume}}}"
+            ));
+        };
+        deploy("'moved:/moved'");
+        app.ctl(&format!("volume move app_moved --to n{}", 1 - app.holder("app_moved")));
+
+        deploy("'moved:/moved', 'data:/data'");
+        app.sh("app_db.1", "echo together >/data/file");
+        copied(app, "app_data", 1);
+        let epochs = ["app_data", "app_moved"].map(|name| app.volume(name)["cluster"]["epoch"].as_u64());
+        assert_eq!(epochs, [Some(1), Some(2)]);
+
+        deploy("'data:/data'");
+        app.sh("app_db.1", "echo alone >/data/file");
+        copied(app, "app_data", 1);
+        let holder = app.holder("app_data");
+        app.cluster.nodes[holder].power_off(app.lan);
+        app.cluster.wait_for_nodes(1);
+        app.ctl("volume failover --yes app_data");
+        assert_eq!(app.sh("app_db.1", "cat /data/file"), "alone\n");
+    });
+}
+
+#[test]
 fn a_lease_outlasts_a_restart_of_the_agent_but_not_the_loss_of_the_controllers() {
     on_nodes(2, |app| {
         app.deploy(&format!(
