@@ -154,7 +154,6 @@ fn known_identity(config: &Config, store: &Store) -> Result<Option<Identity>, Fa
 }
 
 /// Everything between the engine's opening and its end.
-#[expect(clippy::too_many_lines, reason = "starts every part, in the order in which they need each other")]
 async fn serve(
     config: &Config,
     engine: &Engine,

@@ -150,7 +150,6 @@ fn print_recovered(kept: &Recovered) {
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "starts every part of a controller, and shows how each ends")]
 async fn control(
     config: &Config,
     join: Option<(String, Vec<String>)>,

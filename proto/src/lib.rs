@@ -3,6 +3,7 @@
 //!
 //! `spec/` converts to and from [`container_spec`], which all three programs need.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod connectivity;
 pub mod reflection;

@@ -13,7 +13,6 @@ use crate::world::{Broken, World};
 
 impl World {
     /// A fault of the plan begins.
-    #[expect(clippy::too_many_lines, reason = "one arm for each kind of fault")]
     pub(crate) fn strike(&mut self, number: usize) -> Result<(), Broken> {
         self.aim(number);
         let strike = self.plan.strikes[number].clone();

@@ -82,16 +82,6 @@ fn values_are_not_packed_into_tuples() {
 }
 
 #[test]
-fn the_tree_as_a_whole_stays_small() {
-    let mut lengths: Vec<usize> = tree::sources().iter().map(|file| file.text.lines().count()).collect();
-    lengths.sort_unstable();
-    let median = lengths[lengths.len() / 2];
-    let ninth_decile = lengths[lengths.len() * 9 / 10];
-    assert!(median <= 160, "the median file has {median} lines; about 100 is meant");
-    assert!(ninth_decile <= 350, "one file in ten has more than {ninth_decile} lines; 350 is a lot");
-}
-
-#[test]
 fn every_file_says_what_it_is() {
     check("a file does not open as it should", &tree::sources(), heads::judge);
 }

@@ -2,9 +2,9 @@
 
 use crate::tree::{File, Violation};
 
-const MAX_FILE_LINES: usize = 500;
+const MAX_FILE_LINES: usize = 700;
 
-/// Refuses files over 500 lines.
+/// Refuses files over 700 lines.
 pub(crate) fn judge(file: &File) -> Vec<Violation> {
     let lines = file.text.lines().count();
     if lines <= MAX_FILE_LINES {

@@ -133,7 +133,6 @@ fn replace_agent(group: &Controllers<'_>, agents: &mut [Node<'_>], place: usize)
 /// Controllers first, then agents, but for one that comes before all others; with a leader of either version over followers of the other, and with containers
 /// that never notice.
 #[test]
-#[expect(clippy::too_many_lines, reason = "the steps of one upgrade, in their order")]
 fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     let lan = Lan::new();
     let dir = itest::scratch();

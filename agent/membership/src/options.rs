@@ -11,7 +11,6 @@ pub const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSP
 
 /// The agent's flags of the same names; `agent --help` describes them.
 #[derive(Debug, Clone)]
-#[expect(missing_docs, reason = "they are flags")]
 pub struct Options {
     pub data_dir: PathBuf,
     pub run_dir: PathBuf,

@@ -200,7 +200,6 @@ struct Token {
 }
 
 /// Performs the command.
-#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Init(args) => membership::init(global, args).await?,

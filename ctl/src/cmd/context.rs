@@ -236,10 +236,6 @@ struct Details<'c> {
 }
 
 /// Performs the command.
-#[expect(
-    clippy::too_many_lines,
-    reason = "one short arm for each command, between loading and saving the file"
-)]
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let path = path()?;
     let mut config = Config::load(&path)?;

@@ -17,7 +17,6 @@ const CANCELLED: &str = "context canceled";
 
 /// How the progress of a build is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-#[expect(missing_docs, reason = "clap would put a list of the values into the help")]
 pub enum Style {
     Auto,
     Tty,

@@ -1,6 +1,7 @@
 //! BuildKit's wire protocol, as far as the agent and `ctl build` both need it: messages under short names, the tunnel
 //! of a session, and the conventions of file transfers.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 pub mod mode;
 pub mod policy;

@@ -1,5 +1,6 @@
 //! The time of day as records and the API carry it.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

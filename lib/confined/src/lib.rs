@@ -5,6 +5,7 @@
 //! container host renames and mounts all the time, so every caller has to try again.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 use std::os::fd::{AsFd, OwnedFd};
 

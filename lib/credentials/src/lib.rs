@@ -5,6 +5,7 @@
 //! A registry is named by its host and port, Docker Hub by `docker.io`. Lookups match that name exactly. No error and no
 //! `Debug` output contains a secret.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod auths;
 mod config;

@@ -4,6 +4,7 @@
 //! own connection (`view`). The browser opens one WebSocket, over which `live` sends the parts of the page that changed
 //! and `log` sends log lines. An `action` is planned and shown before it is applied. The script in `assets/` knows no page.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod access;
 mod action;

@@ -1,5 +1,6 @@
 //! Connects to a host of the cluster, which may be behind a NAT or at the end of a path that drops large packets.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -4,6 +4,7 @@
 //! controller keep some files of nothing, and remove one whenever they are about to write and find the disk full.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod durable;
 

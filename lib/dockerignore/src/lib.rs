@@ -3,6 +3,7 @@
 //! The rules are Docker's. A pattern fits a path when it fits the path or a directory above it; the last pattern that fits decides;
 //! one with a `!` in front takes back. `*` and `?` stand for characters of one name, `**` for any number of directories.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 /// Patterns in their order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! Serves Prometheus metrics over HTTP: in the classic text format, or in OpenMetrics for a client that asks for it.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod collection;
 mod process;

@@ -6,6 +6,7 @@
 //!
 //! Reading is not here: layers need the strict parser in `agent/image`, which refuses whatever is ambiguous.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod extents;
 

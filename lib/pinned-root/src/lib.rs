@@ -1,6 +1,7 @@
 //! Recognises a cluster by the hash in a join token, for a host that joins or a user who logs in, and has no root
 //! certificate yet. The server's chain must contain a root with that hash, and its certificate must be valid under exactly that root.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 use std::sync::Arc;
 

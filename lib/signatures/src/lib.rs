@@ -4,6 +4,7 @@
 //! root, with its entry in the transparency log. A signature names a digest, and only a rule ties its signer to a repository.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod keyless;
 mod provider;

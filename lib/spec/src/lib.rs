@@ -18,6 +18,7 @@
 //! 6. If it gives access to the host: a rule in `controller/api/src/host_access.rs` and in `agent/api/src/reach.rs`.
 //! 7. A row in `tests/cluster/options.rs`, which follows it from each entrance to each view and into the kernel.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 pub mod architecture;
 pub mod autoscale;

@@ -4,6 +4,7 @@
 //! `OTEL_EXPORTER_OTLP_ENDPOINT` names one. Without a collector they still have ids, so a trace that passes through a
 //! program is not cut there.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod aliases;
 mod context;

@@ -7,6 +7,7 @@
 //! as in Docker, but is an error in a file. Deliberately absent: `define`, `template`, and setting a variable anew.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod function;
 mod parse;

@@ -1,5 +1,6 @@
 //! Text from users, files and containers, made safe for a terminal; and errors that consist of a message.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 /// The text on one line, without anything that could move the cursor, change colours or reverse the writing direction.
 pub fn printable(text: &str) -> String {

@@ -1,6 +1,7 @@
 //! Where an ordinary user's agent and `ctl dev` keep their files, by the XDG Base Directory Specification. Root has
 //! none of them.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 use std::path::PathBuf;
 

@@ -3,6 +3,7 @@
 //! This is a macro, and only the programs' `main.rs` call it, so that a new commit recompiles those three files and nothing
 //! else. With a build script or a constant, Cargo would rebuild every library in a package that depends on it.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

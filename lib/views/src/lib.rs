@@ -1,6 +1,7 @@
 //! Objects as users see them: one struct for each, whose fields are the JSON for programs and whose cells are a row of
 //! a table. They are written by hand, so that the output stays stable when the wire format grows.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 use proto::v1::service_spec::Mode;
 use proto::v1::{self, Service, ServiceSpec};

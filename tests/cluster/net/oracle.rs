@@ -37,7 +37,6 @@ const PUBLISHED: u16 = 8080;
 const LOCAL: u16 = 8081;
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one story, told in order")]
 fn what_must_not_get_through_never_does() {
     let lan = Lan::new();
     let dir = crate::scratch();

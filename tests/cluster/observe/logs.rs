@@ -72,7 +72,6 @@ fn fail_deploy(group: &Controllers<'_>, root: &Path) {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one stack, from its first deploy until its logs expire")]
 fn logs_outlive_their_tasks_and_are_followed_through_failures() {
     let lan = Lan::new();
     let dir = scratch();

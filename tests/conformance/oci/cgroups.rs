@@ -15,7 +15,6 @@ fn with(lab: &Lab, resources: &Value) {
     lab.create(&config);
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 pub(super) fn cases() -> Vec<Case> {
     vec![
         case("the process is in the cgroup of an absolute path, in every hierarchy", |lab| {

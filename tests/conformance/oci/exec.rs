@@ -10,7 +10,6 @@ fn running(lab: &Lab) {
     lab.must("start");
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 pub(super) fn cases() -> Vec<Case> {
     vec![
         case("exec runs a program among the container's processes", |lab| {

@@ -57,7 +57,6 @@ pub(super) fn cases() -> Vec<Case> {
     cases
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 fn binds() -> Vec<Case> {
     vec![
         case("a directory of the host is bound and may be written to", |lab| {
@@ -145,7 +144,6 @@ fn binds() -> Vec<Case> {
     ]
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 fn filesystems() -> Vec<Case> {
     vec![
         case("mounts are made in the order they are listed", |lab| {

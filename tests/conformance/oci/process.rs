@@ -27,7 +27,6 @@ pub(super) fn cases() -> Vec<Case> {
     cases
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 fn identity() -> Vec<Case> {
     vec![
         case("the program has the user and group asked for", |lab| {

@@ -86,10 +86,6 @@ impl<'a> Delivery<'a> {
     }
 
     /// Offers the request to the tasks of `balancer`, to `first` before the others.
-    #[expect(
-        clippy::too_many_lines,
-        reason = "one loop over the attempts, whose outcomes choose the next task"
-    )]
     pub(super) async fn offer(
         &mut self,
         balancer: &Balancer,

@@ -130,7 +130,6 @@ fn show_devices(f: &mut fmt::Formatter<'_>, devices: &[NewDevice]) -> fmt::Resul
 }
 
 impl fmt::Display for InitStep {
-    #[expect(clippy::too_many_lines, reason = "one arm for each step")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             InitStep::NewSession => f.write_str("new-session"),

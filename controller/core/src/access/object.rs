@@ -13,7 +13,6 @@ use crate::volume::cluster::{owner, services_mounting};
 
 /// The kinds of objects that have owners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
 pub enum Kind {
     Stack,
     Service,

@@ -78,7 +78,6 @@ fn own_hosts(state: &State, user: Option<&User>, command: &Command) -> Result<()
     }
 }
 
-#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 fn audited(state: &State, command: &Command) -> AuditedAction {
     let plain = |action, object: String| AuditedAction { action, object, service: None };
     let service = |action, name: String| AuditedAction {

@@ -61,7 +61,6 @@ pub struct Follow {
 
 /// The options of `ctl stack follow`. Secrets go by ID, so that nobody else's can take the name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "FollowBranchRequest in git.proto describes them")]
 pub struct Source {
     pub url: String,
     pub branch: String,
@@ -247,7 +246,6 @@ pub struct Change {
 /// What a [`Change`] does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "the fields are those of Follow and Run")]
 pub enum Step {
     /// Sets the source, and the webhook unless there is one.
     Follow { source: Box<Source>, webhook: Webhook },

@@ -142,7 +142,6 @@ impl From<State> for Dump {
 impl TryFrom<Dump> for State {
     type Error = DumpError;
 
-    #[expect(clippy::too_many_lines, reason = "one step for each table")]
     fn try_from(dump: Dump) -> Result<Self, DumpError> {
         let mut state = Self {
             version: dump.version,

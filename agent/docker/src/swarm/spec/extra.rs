@@ -20,7 +20,6 @@ pub(in crate::swarm) fn add_label(shown: &mut model::Service, spec: &v1::Service
 
 /// The options, and those other parts that Swarm lacks. Messages are taken apart without `..`, so that a new field does
 /// not compile until it is either here or in Swarm's JSON.
-#[expect(clippy::too_many_lines, reason = "it names every field")]
 fn describe(spec: &v1::ServiceSpec) -> Value {
     let v1::ServiceSpec {
         name: _,
