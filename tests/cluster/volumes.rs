@@ -6,6 +6,7 @@ mod containers;
 mod drill;
 mod failover;
 mod identity;
+mod mounts;
 mod moves;
 mod owners;
 mod plugins;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use agent_task::machine::Seen;
 use container_spec::mount::cluster::NAME_TAKEN;
-use controller_core::object::cluster_volume::ClusterVolume;
+use controller_core::object::volume::Volume;
 use controller_core::spec::container;
 use controller_core::volume::cluster::group::{Group, Groups};
 use controller_core::volume::cluster::{failover, moves};
@@ -97,7 +97,7 @@ impl World {
         for service in state.services() {
             self.tell(|| format!("{} r{} {:?}", service.spec.name, service.spec_version, service.update));
         }
-        for volume in state.volumes() {
+        for volume in state.locations() {
             self.tell(|| format!("{} is on {}", volume.title(), volume.place()));
         }
         for volume in state.cluster_volumes() {
@@ -175,16 +175,17 @@ fn shares_a_new_volume_with_a_waiting_task(state: &State, task: &Task) -> bool {
 }
 
 /// Why a cluster volume is not at rest with all its copies. One whose node is gone waits for an operator.
-fn unsettled_volume(state: &State, volume: &ClusterVolume) -> Option<String> {
+fn unsettled_volume(state: &State, volume: &Volume) -> Option<String> {
     let name = &volume.name;
-    if volume.moving.is_some() || volume.fence.is_some() {
+    if volume.moving().is_some() || volume.fence().is_some() {
         return Some(format!("volume {name} is still being moved or failed over"));
     }
     if failover::is_lost(state, volume) {
         return None;
     }
     let is_behind = volume.copies.values().any(|copy| copy.error.is_empty() && copy.snapshot.is_empty());
-    (volume.pending.is_some() || is_behind).then(|| format!("volume {name} or a copy of it is not complete"))
+    (volume.pending().is_some() || is_behind)
+        .then(|| format!("volume {name} or a copy of it is not complete"))
 }
 
 /// Which volume is still on a drained node although another node can take it.

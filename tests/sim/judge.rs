@@ -235,7 +235,7 @@ impl Judge {
         });
         let mut volumes =
             task.spec.options.mounts.iter().filter_map(|mount| state.cluster_volume(&mount.source));
-        let fails_over = volumes.any(|volume| volume.fence.is_some());
+        let fails_over = volumes.any(|volume| volume.fence().is_some());
         let group = service.map(|service| &service.spec.affinity.group).filter(|group| !group.is_empty());
         let members = state
             .services()

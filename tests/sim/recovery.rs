@@ -10,8 +10,9 @@ use container_spec::mount;
 use container_spec::task::TaskOptions;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::command::{Replacement, VolumeChange};
-use controller_core::object::cluster_volume::MoveLimits;
 use controller_core::object::protection::DiskVolume;
+use controller_core::object::volume::MoveLimits;
+use controller_core::object::volume::Permitted;
 use controller_core::volume::cluster::group::Groups;
 use controller_core::volume::cluster::{moves, remedy};
 use controller_core::volume::protection;
@@ -110,7 +111,7 @@ impl Cluster {
         match VOLUMES.iter().find(|name| self.last_write.get(**name).is_none_or(|at| at + 20 < self.second)) {
             Some(name) => Err(Broken::new(
                 "the advice leads back to health",
-                format!("{name}: {:?}", self.state.known_volume(name)),
+                format!("{name}: {:?}", self.state.volume(name)),
             )),
             None => Ok(()),
         }
@@ -164,8 +165,7 @@ impl Cluster {
     fn disturb(&mut self) {
         let name = *self.rng.pick(&VOLUMES);
         let host = self.rng.index(HOSTS);
-        let has_all =
-            self.removed.is_empty() && VOLUMES.iter().all(|name| self.state.known_volume(name).is_some());
+        let has_all = self.removed.is_empty() && VOLUMES.iter().all(|name| self.state.volume(name).is_some());
         match self.rng.index(14) {
             0..=1 if has_all => {
                 self.tell(format!("backup {} of the controllers", self.states.len()));
@@ -207,7 +207,7 @@ impl Cluster {
     }
 
     fn restore_volume(&mut self, name: &str) {
-        let holder = self.state.known_volume(name).and_then(|volume| volume.holder);
+        let holder = self.state.volume(name).and_then(|volume| volume.node());
         let Some(host) = self.hosts.iter().position(|host| Some(host.node) == holder && host.has_session)
         else {
             return;
@@ -225,9 +225,14 @@ impl Cluster {
             return false;
         };
         let volume = host.trash[key].mark.clone();
-        let replaces = self.state.known_volume(&volume.name).map_or(0, |known| known.epoch);
-        let change =
-            VolumeChange::Replace(vec![Replacement { node: host.node, from: key.into(), volume, replaces }]);
+        let replaces = self.state.volume(&volume.name).map_or(0, |known| known.epoch);
+        let change = VolumeChange::Replace(vec![Replacement {
+            node: host.node,
+            from: key.into(),
+            volume,
+            replaces,
+            permitted: by_operator(),
+        }]);
         let is_done = self.change(change);
         self.tell(format!("{key} is brought back: {is_done}"));
         is_done
@@ -253,11 +258,11 @@ impl Cluster {
                 .nodes()
                 .find(|node| remedy.command.contains(&format!("adopt --node {} ", node.name)));
             if let Some(node) = adopter.map(|node| node.id) {
-                self.change(VolumeChange::Relocate { name: name.into(), node });
+                self.change(VolumeChange::Relocate { name: name.into(), node, permitted: by_operator() });
             } else if remedy.command.starts_with("ctl volume") {
                 self.check_loss(name, key)?;
                 _ = key.is_some_and(|key| self.replace(key))
-                    || self.change(VolumeChange::Remove { name: name.into() })
+                    || self.change(VolumeChange::Remove { name: name.into(), permitted: by_operator() })
                     || self.apply(&Command::ForgetVolume { stack: "app".into(), name: name.into() });
             }
         }
@@ -271,15 +276,15 @@ impl Cluster {
 
     fn remove_and_bring_back(&mut self, name: &'static str) -> Result<(), Broken> {
         if !self.removed.contains(name) {
-            let is_at_rest = self.state.known_volume(name).is_none_or(|volume| volume.pending.is_none());
+            let is_at_rest = self.state.volume(name).is_none_or(|volume| volume.pending().is_none());
             if is_at_rest
-                && (self.state.known_volume(name).is_none()
-                    || self.change(VolumeChange::Remove { name: name.into() }))
+                && (self.state.volume(name).is_none()
+                    || self.change(VolumeChange::Remove { name: name.into(), permitted: by_operator() }))
             {
                 self.removed.insert(name);
             }
-        } else if self.state.removed_cluster_volumes().all(|volume| volume.name != name) {
-            if self.state.known_volume(name).is_none() {
+        } else if self.state.removed_volumes().all(|volume| volume.name != name) {
+            if self.state.volume(name).is_none() {
                 let newest = protection::in_trash(&self.state, name)
                     .max_by_key(|(_, key, entry)| (entry.id, entry.epoch, *key));
                 let key = newest.map(|(_, key, _)| key.to_owned());
@@ -303,4 +308,9 @@ impl Cluster {
             _ => Ok(()),
         }
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the simulated operator gives the commands")]
+fn by_operator() -> Permitted {
+    data_gate::Permit::for_command(data_gate::Command::Replace).into()
 }

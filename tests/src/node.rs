@@ -87,6 +87,20 @@ impl<'h> Node<'h> {
         self.start_agent_with(&[]);
     }
 
+    /// As [`Node::start_agent`], with a clock that is off by `offset`, such as `+20h`, until the agent ends.
+    #[track_caller]
+    pub fn start_agent_with_clock(&mut self, offset: &str) {
+        programs::need("faketime", "faketime");
+        let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+        let wrong_clock =
+            [("LD_PRELOAD", library.as_str()), ("FAKETIME", offset), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];
+
+        let lasting = self.variables.len();
+        self.variables.extend(wrong_clock.map(|(name, value)| (name.to_owned(), value.into())));
+        self.start_agent();
+        self.variables.truncate(lasting);
+    }
+
     /// As [`Node::start_agent`], with more flags for this start only.
     #[track_caller]
     pub fn start_agent_with(&mut self, flags: &[&str]) {

@@ -205,6 +205,18 @@ impl VolumeData for ClusterVolumes {
         Ok(Response::new(self.plan_move(&request.get_ref().name).await?))
     }
 
+    async fn adopt_path(&self, request: Request<v1::AdoptPathRequest>) -> Reply<v1::AdoptPathResponse> {
+        let path = std::path::Path::new(&request.get_ref().path);
+        let was_known = self.mount_points().forget(path).await;
+        if !was_known.map_err(Error::host("record the disk of", path)).map_err(Fault::from)? {
+            return Err(Status::not_found(format!(
+                "no task of this node has had {:.200} on a disk or share of its own; `ctl status` names the paths that tasks wait for",
+                request.get_ref().path
+            )));
+        }
+        Ok(Response::new(v1::AdoptPathResponse {}))
+    }
+
     async fn grow_volume(&self, request: Request<v1::GrowVolumeRequest>) -> Reply<v1::GrowVolumeResponse> {
         self.grow(&request.get_ref().name, request.get_ref().size_bytes).await?;
         Ok(Response::new(v1::GrowVolumeResponse {}))

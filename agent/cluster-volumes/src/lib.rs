@@ -19,6 +19,7 @@ mod copy_age;
 mod fill;
 mod holder;
 mod inventory;
+mod mount_points;
 mod pull;
 mod repository;
 mod round;
@@ -49,6 +50,8 @@ use tokio::sync::{RwLock, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
+
+pub use self::mount_points::{MountPoints, Unmounted};
 
 safe_text::message_error! {
     /// Why a task cannot mount one of its volumes on this node.
@@ -168,6 +171,7 @@ struct Shared {
     snapshots: tokio::sync::Mutex<u64>,
     transfers: Semaphore,
     moves: container_move::Moves,
+    mount_points: MountPoints,
 }
 
 fn on_disk(stored: Option<&Stored>) -> OnDisk {
@@ -198,6 +202,7 @@ impl ClusterVolumes {
     /// Does nothing before [`ClusterVolumes::run`].
     pub fn new(engine: Engine, fetcher: Fetcher) -> Self {
         Self(Arc::new(Shared {
+            mount_points: MountPoints::load(&engine.config().data_dir),
             engine,
             fetcher,
             assigned: watch::Sender::default(),
@@ -209,6 +214,11 @@ impl ClusterVolumes {
             transfers: Semaphore::new(MAX_TRANSFERS),
             moves: container_move::Moves::default(),
         }))
+    }
+
+    /// The disks and shares that the host paths of stacks were on.
+    pub fn mount_points(&self) -> &MountPoints {
+        &self.0.mount_points
     }
 
     /// Calls controllers and other nodes from now on, as this node.

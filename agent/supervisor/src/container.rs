@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use agent_cluster_volumes::ClusterVolumes;
+use agent_cluster_volumes::{ClusterVolumes, Unmounted};
 use agent_distribution::fetch::Fetcher;
 use agent_distribution::peer::Neighbours;
 use agent_engine::container::ContainerConfig;
@@ -101,6 +101,28 @@ impl Containers {
         config.origin = Some(origin(task));
         config.traceparent = telemetry::context(&task.traceparent);
         Ok(config)
+    }
+
+    /// Fails if a stack's task would find an empty mount point in place of a disk. Other containers start, as in Docker.
+    fn check_disks(&self, config: &ContainerConfig) -> Result<(), Unmounted> {
+        if config.slot.is_none() {
+            return Ok(());
+        }
+        let node_name = self.link.borrow().node_name.clone();
+        self.volumes.mount_points().check(&config.mounts, &node_name)
+    }
+
+    /// Notes the disks of tasks that an older agent has started. Nothing waits for that, since a share may hang.
+    fn remember_disks_of_running(&self, tasks: &[Arc<TaskAssignment>]) {
+        let containers = tasks.iter().filter_map(|task| self.find(&task.task_id));
+        let running = containers.filter(|container| container.state.is_alive());
+        let mounts: Vec<_> = running.flat_map(|container| container.config.mounts.clone()).collect();
+        if mounts.is_empty() {
+            return;
+        }
+
+        let mount_points = self.volumes.mount_points().clone();
+        tokio::spawn(async move { mount_points.remember(&mounts).await });
     }
 
     /// Makes the container and holds its ports; leaves nothing behind on an error.
@@ -236,6 +258,7 @@ impl World for Containers {
     }
 
     async fn adopt_volumes(&self, tasks: &[Arc<TaskAssignment>]) {
+        self.remember_disks_of_running(tasks);
         if self.engine.list_where(has_anonymous_data).is_empty() {
             return;
         }
@@ -289,7 +312,11 @@ impl World for Containers {
     }
 
     fn volume_wait_reason(&self, task_id: &str) -> Option<String> {
-        self.volumes.wait_reason(&self.find(task_id)?.config.mounts)
+        let config = &self.find(task_id)?.config;
+        if let Err(unmounted) = self.check_disks(config) {
+            return Some(format!("waits for its data: {unmounted}"));
+        }
+        self.volumes.wait_reason(&config.mounts)
     }
 
     async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), Failure> {
@@ -297,6 +324,11 @@ impl World for Containers {
         let Link { node_id, node_name, .. } = self.link.borrow().clone();
         let config = self.find(&task.task_id).map(|container| container.config.clone()).unwrap_or_default();
         let files = file::all(&task, &Names::of(&task, &node_id, &node_name), &config.env)?;
+        if task.stack.is_some() {
+            self.volumes.mount_points().remember(&config.mounts).await;
+        }
+        // The task may have queued since it was last checked.
+        self.check_disks(&config).map_err(|unmounted| unmounted.to_string())?;
         archive::unpack_all(&self.engine, &task, &config.mounts).await?;
         let begun = SystemTime::now();
         let timings = self

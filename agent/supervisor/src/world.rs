@@ -40,7 +40,7 @@ pub trait World: Send + Sync + 'static {
     /// Every container that mounts data writable, whether it is a task's or not.
     fn writers(&self) -> Vec<Writer>;
 
-    /// Why a cluster volume keeps the container of a task from starting now.
+    /// Why a volume, or a disk that is not mounted, keeps the container of a task from starting now.
     fn volume_wait_reason(&self, _task_id: &str) -> Option<String> {
         None
     }

@@ -158,7 +158,7 @@ pub fn hooked_services<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iter
     let hooked = controller_core::volume::group::all_sources(spec).filter(|source| {
         let option = |key| source.mount.volume.options.get(key).map_or("", String::as_str);
         let wanted = ["backup-before", "backup-after", "backup-service"].map(option);
-        let backup = state.known_volume(&source.name).and_then(|volume| volume.options.backup.as_ref());
+        let backup = state.volume(&source.name).and_then(|volume| volume.options.backup.as_ref());
         wanted != [""; 3]
             && backup.is_none_or(|backup| wanted != [&backup.before, &backup.after, &backup.service])
     });

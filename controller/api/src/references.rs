@@ -55,8 +55,8 @@ impl References<'_> {
             spec.container.files.iter().filter_map(|file| self.foreign(file.kind.into(), &file.source)),
         );
         if self.user.stacks.is_some() {
-            let of_slots = volume::group::all_sources(spec)
-                .filter(|source| self.state.known_volume(&source.name).is_some());
+            let of_slots =
+                volume::group::all_sources(spec).filter(|source| self.state.volume(&source.name).is_some());
             rules.extend(of_slots.filter_map(|source| self.foreign(Kind::Volume, &source.name)));
             rules.extend(spec.options.joined_services().filter_map(|name| self.foreign(Kind::Service, name)));
         }

@@ -105,7 +105,9 @@ fn places(state: &State, found: &mut Found) {
     for task in state.tasks() {
         let known = task.node.is_none_or(|node| state.node(&node).is_some());
         let reached = task.state >= TaskState::Assigned;
-        if !known || reached != task.node.is_some() {
+        // A task that has completed may outlive its node.
+        let is_placed = task.node.is_some() || task.state == TaskState::Complete;
+        if !known || reached != is_placed {
             let subject = format!("task {} is {} on {:?}", task.id, task.state, task.node);
             found.push(Violation { rule: "a task is on a node from the moment it is assigned", subject });
         }

@@ -20,8 +20,8 @@ use crate::ids::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId};
 use crate::object::alert::AlertChange;
 use crate::object::routing::RoutingChange;
 use crate::object::{
-    Availability, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, StackStep, Standing,
-    SwarmChange, User, Volume,
+    Availability, DataLocation, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, StackStep,
+    Standing, SwarmChange, User,
 };
 use crate::spec::{NetworkSpec, ServiceSpec};
 use crate::time::Timestamp;
@@ -185,7 +185,7 @@ pub enum Command {
     /// Records where volumes of a stack are. Refused as a whole when one does not have the epoch that comes next.
     LocateVolumes {
         /// Their records.
-        volumes: Vec<Volume>,
+        volumes: Vec<DataLocation>,
     },
     /// Forgets where a volume of a stack is. Refused while a task that may still run mounts it.
     ForgetVolume {

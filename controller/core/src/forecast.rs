@@ -107,8 +107,7 @@ impl Future {
             apply(&mut self.state, &Command::ChangeVolume { change, at });
             let moved: Vec<_> =
                 volumes.iter().filter_map(|name| self.state.cluster_volume(name)).cloned().collect();
-            let Some((first, moving)) = moved.first().and_then(|first| Some((first, first.moving.as_ref()?)))
-            else {
+            let Some((first, moving)) = moved.first().and_then(|first| Some((first, first.moving()?))) else {
                 continue;
             };
             let attempt = moving.attempt;

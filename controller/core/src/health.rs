@@ -55,7 +55,7 @@ pub(crate) fn stack_of<'a>(state: &'a State, object_type: &str, name: &'a str) -
     match object_type {
         "stack" => Some(name),
         "service" => state.service_by_name(name)?.stack(),
-        "volume" => Some(crate::volume::cluster::owner::stack_of(state.known_volume(name)?)),
+        "volume" => Some(crate::volume::cluster::owner::stack_of(state.volume(name)?)),
         "route" => {
             let routes = state.routes().filter(|(_, route)| route.host == name || route.address() == name);
             let mut stacks = routes.map(|(service, _)| service.stack());

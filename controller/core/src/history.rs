@@ -7,6 +7,7 @@ mod git;
 mod hosts;
 mod others;
 mod services;
+mod volumes;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,9 +16,8 @@ use crate::{
     event::Event,
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
     object::{
-        Controller, File, Network, Node, Service, Stack, User,
+        Controller, File, Network, Node, Service, Stack, User, Volume,
         alert::{Alerting, Severity},
-        cluster_volume::ClusterVolume,
         routing::Routing,
     },
     state::{State, Table},
@@ -70,6 +70,12 @@ impl Record {
         Self { cause: one_line(cause), ..self }
     }
 
+    /// Adds the command that undoes the event to its cause, and as the attribute `undo`.
+    fn undone_by(self, command: &str) -> Self {
+        let cause = format!("{}; to undo: {command}", self.cause);
+        self.because(&cause).with("undo", command)
+    }
+
     fn warning(self, cause: &str) -> Self {
         Self { severity: Severity::Warning, ..self.because(cause) }
     }
@@ -86,7 +92,7 @@ struct Before {
     stacks: Table<String, Stack>,
     nodes: Table<NodeId, Node>,
     controllers: Table<u64, Controller>,
-    volumes: Table<String, ClusterVolume>,
+    volumes: Table<String, Volume>,
     networks: Table<NetworkId, Network>,
     files: Table<FileId, File>,
     users: Table<UserId, User>,
@@ -102,7 +108,7 @@ pub fn apply(state: &mut State, command: &Command, records: &mut Vec<Record>) ->
         stacks: state.stacks.clone(),
         nodes: state.nodes.clone(),
         controllers: state.controllers.clone(),
-        volumes: state.cluster_volumes.clone(),
+        volumes: state.volumes.clone(),
         networks: state.networks.clone(),
         files: state.files.clone(),
         users: state.users.clone(),

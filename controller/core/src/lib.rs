@@ -66,11 +66,12 @@ pub use self::generation::{GENERATION, Release};
 pub use self::ids::{ClusterId, FileId, Ids, NetworkId, NodeId, ServiceId, TaskId, UserId};
 pub use self::network::ranges::NetworkPools;
 pub use self::object::{
-    ADMIN, Action, AttachedContainer, AuditEntry, Availability, Cluster, Controller, DISK_FULL, Dependency,
-    Desired, Difference, File, FileVersion, FormerRoot, ImageSource, Login, Network, NetworkAddress, Node,
-    NodeDescription, NodeStatus, Quota, Role, Rollout, RoutePorts, STACK_LABEL, Sealed, Service, Stack,
-    StackContent, StackNetwork, StackRevision, StackService, StackState, StackStep, Standing, Task, TaskFile,
-    TaskSpec, TaskState, Token, UpdateState, UpdateStatus, User, UserRole, Volume, is_of_stack,
+    ADMIN, Action, AttachedContainer, AuditEntry, Availability, Cluster, Controller, DISK_FULL, DataLocation,
+    Dependency, Desired, Difference, File, FileVersion, FormerRoot, ImageSource, Login, Network,
+    NetworkAddress, Node, NodeDescription, NodeStatus, Quota, Role, Rollout, RoutePorts, STACK_LABEL, Sealed,
+    Service, Stack, StackContent, StackNetwork, StackRevision, StackService, StackState, StackStep, Standing,
+    Task, TaskFile, TaskSpec, TaskState, Token, UpdateState, UpdateStatus, User, UserRole, Volume,
+    is_of_stack,
 };
 pub use self::refusal::Refusal;
 pub use self::resources::{GenericResources, Resources, Units};

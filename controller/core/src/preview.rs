@@ -36,7 +36,7 @@ pub fn count(state: &State, of: &str) -> usize {
 #[must_use]
 pub fn is_name_taken(state: &State, stack: &str) -> bool {
     let has_data = || {
-        state.volumes().any(|record| record.stack == stack)
+        state.locations().any(|record| record.stack == stack)
             || protection::of_stack(state, stack).next().is_some()
     };
     !state.is_preview(stack) && state.services_of_stack(stack).next().is_some()
@@ -107,9 +107,9 @@ fn pending_nodes<'a>(state: &'a State, stack: &str) -> impl Iterator<Item = &'a 
 /// have set aside meanwhile, such as the data of an earlier preview of this name, goes too.
 pub fn nodes_to_clean<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Arc<Node>> {
     pending_nodes(state, stack).filter(move |node| {
-        let volumes = protection::of_stack(state, stack).chain(state.removed_cluster_volumes());
+        let volumes = protection::of_stack(state, stack).chain(state.removed_volumes());
         let mut own = volumes.filter(|volume| container_spec::preview::is_own_name(stack, &volume.name));
-        !own.any(|volume| volume.holder == Some(node.id) || volume.copies.contains_key(&node.id))
+        !own.any(|volume| volume.node() == Some(node.id) || volume.copies.contains_key(&node.id))
             && !remaining_tasks(state, stack).any(|task| task.node == Some(node.id))
     })
 }

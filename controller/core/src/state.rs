@@ -24,7 +24,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId};
 use crate::object::alert::Alerting;
-use crate::object::cluster_volume::ClusterVolume;
 use crate::object::git::Follow;
 use crate::object::preview::Preview;
 use crate::object::protection::Protection;
@@ -34,7 +33,8 @@ use crate::object::sign_on::SignOn;
 use crate::object::source::Followed;
 use crate::object::trust::Trust;
 use crate::object::{
-    AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User, Volume,
+    AttachedContainer, Cluster, Controller, DataLocation, File, Network, Node, Service, Stack, Task, Token,
+    User, Volume,
 };
 use crate::time::Timestamp;
 
@@ -72,9 +72,9 @@ pub struct State {
     /// By stack.
     pub(crate) follows: Table<String, Follow>,
     /// By stack and name.
-    pub(crate) volumes: Table<(String, String), Volume>,
+    pub(crate) locations: Table<(String, String), DataLocation>,
     /// By name; also removed ones whose data nodes have yet to delete.
-    pub(crate) cluster_volumes: Table<String, ClusterVolume>,
+    pub(crate) volumes: Table<String, Volume>,
     /// Where the last task of a slot was prepared, if it had data there. Only the scheduler reads it, so it does no harm
     /// that controllers before generation 6 lack it.
     pub(crate) slot_nodes: RedBlackTreeMapSync<(ServiceId, u32), NodeId>,

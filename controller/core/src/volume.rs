@@ -22,11 +22,12 @@ use std::sync::Arc;
 
 use container_spec::mount::{Kind, Mount, Storage};
 use container_spec::placeholder;
+use data_gate::volumes::WantedData;
 
 use self::cluster::remedy;
 use crate::ids::NodeId;
-use crate::object::volume::title;
-use crate::object::{Node, STACK_LABEL, Service, Task, TaskSpec, TaskState, Volume};
+use crate::object::location::title;
+use crate::object::{DataLocation, Node, STACK_LABEL, Service, Task, TaskSpec, TaskState};
 use crate::spec::Options;
 use crate::state::State;
 
@@ -80,8 +81,8 @@ fn written(spec: &TaskSpec, slot: u32) -> impl Iterator<Item = Source<'_>> {
 }
 
 /// Where an anonymous volume was mounted, once its node has said so.
-pub(crate) fn anonymous_target<'a>(state: &'a State, record: &Volume) -> Option<&'a str> {
-    let label = state.known_volume(&record.name)?.labels.get(container_spec::task::SLOT_LABEL)?;
+pub(crate) fn anonymous_target<'a>(state: &'a State, record: &DataLocation) -> Option<&'a str> {
+    let label = state.volume(&record.name)?.labels.get(container_spec::task::SLOT_LABEL)?;
     Some(label.split_once(':')?.1)
 }
 
@@ -91,7 +92,7 @@ pub(crate) fn covers(mount: &Mount, target: &str) -> bool {
 }
 
 /// Whether a service with these options has left an anonymous volume for another mount.
-pub(crate) fn is_covered(state: &State, record: &Volume, options: &Options) -> bool {
+pub(crate) fn is_covered(state: &State, record: &DataLocation, options: &Options) -> bool {
     anonymous_target(state, record)
         .is_some_and(|target| options.mounts.iter().any(|mount| covers(mount, target)))
 }
@@ -101,8 +102,8 @@ pub(crate) fn anonymous<'a>(
     state: &'a State,
     spec: &'a TaskSpec,
     slot: u32,
-) -> impl Iterator<Item = &'a Arc<Volume>> {
-    state.slot_volumes(&spec.service_name, slot).filter(|record| !is_covered(state, record, &spec.options))
+) -> impl Iterator<Item = &'a Arc<DataLocation>> {
+    state.slot_locations(&spec.service_name, slot).filter(|record| !is_covered(state, record, &spec.options))
 }
 
 /// [`sources`] of a task.
@@ -129,15 +130,15 @@ fn pinning_stack<'a>(state: &'a State, service: &Service, spec: &TaskSpec) -> Op
 
 /// Where a volume or path of a stack is: by its record, or else by the tasks that have had it. `None`: nowhere yet.
 #[must_use]
-pub fn locate(state: &State, stack: &str, name: &str) -> Option<Arc<Volume>> {
+pub fn locate(state: &State, stack: &str, name: &str) -> Option<Arc<DataLocation>> {
     if let Some(owned) = state.cluster_volume(name) {
-        return Some(Arc::new(owned.placement(stack)));
+        return Some(Arc::new(owned.location(stack)));
     }
-    if let Some(recorded) = state.volume(stack, name) {
+    if let Some(recorded) = state.location(stack, name) {
         return Some(Arc::clone(recorded));
     }
-    if let Some(plain) = state.known_volume(name) {
-        return Some(Arc::new(plain.placement(stack)));
+    if let Some(plain) = state.volume(name) {
+        return Some(Arc::new(plain.location(stack)));
     }
     // The task that has each slot's data: the one that runs, else the last one.
     let mut slots: BTreeMap<_, &Task> = BTreeMap::new();
@@ -160,21 +161,21 @@ pub fn locate(state: &State, stack: &str, name: &str) -> Option<Arc<Volume>> {
         1 => nodes,
         _ => BTreeMap::new(),
     };
-    Some(Arc::new(Volume {
+    Some(Arc::new(DataLocation {
         stack: stack.to_owned(),
         name: name.to_owned(),
         nodes,
         epoch: 1,
-        ..Volume::default()
+        ..DataLocation::default()
     }))
 }
 
 /// The volumes and paths that decide where a task of this slot may run.
 #[must_use]
-pub fn pinning(state: &State, service: &Service, spec: &TaskSpec, slot: u32) -> Vec<Arc<Volume>> {
+pub fn pinning(state: &State, service: &Service, spec: &TaskSpec, slot: u32) -> Vec<Arc<DataLocation>> {
     let Some(stack) = pinning_stack(state, service, spec) else {
         let owned = cluster::of_slot(state, spec, slot).filter(|_| !service.spec.mode.is_global());
-        return owned.map(|volume| Arc::new(volume.placement(""))).collect();
+        return owned.map(|volume| Arc::new(volume.location(""))).collect();
     };
     let mut volumes = of_slot(state, stack, &spec.service_name, &spec.options, slot);
     let mut of_group = colocation::volumes(state, &service.spec).unwrap_or_default();
@@ -190,11 +191,11 @@ pub(crate) fn of_slot(
     service: &str,
     options: &Options,
     slot: u32,
-) -> Vec<Arc<Volume>> {
+) -> Vec<Arc<DataLocation>> {
     let named = sources(service, options, slot).filter(Source::pins);
     let named = named.filter_map(|source| locate(state, stack, &source.name));
     let anonymous = state
-        .slot_volumes(service, slot)
+        .slot_locations(service, slot)
         .filter(|volume| volume.stack == stack && !is_covered(state, volume, options));
     let mut volumes: Vec<_> =
         named.chain(anonymous.cloned()).filter(|volume| !volume.nodes.is_empty()).collect();
@@ -203,11 +204,12 @@ pub(crate) fn of_slot(
 }
 
 /// As [`pinning`], by records alone: what a log entry is checked against.
-pub(crate) fn recorded<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Arc<Volume>> {
+pub(crate) fn recorded<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Arc<DataLocation>> {
     let stack = state.service(&task.service).and_then(|service| pinning_stack(state, service, &task.spec));
     stack.into_iter().flat_map(move |stack| {
-        let named =
-            sources_of(task).filter(Source::pins).filter_map(move |source| state.volume(stack, &source.name));
+        let named = sources_of(task)
+            .filter(Source::pins)
+            .filter_map(move |source| state.location(stack, &source.name));
         let anonymous = anonymous(state, &task.spec, task.slot);
         named.chain(anonymous.filter(move |volume| volume.stack == stack))
     })
@@ -215,14 +217,14 @@ pub(crate) fn recorded<'a>(state: &'a State, task: &'a Task) -> impl Iterator<It
 
 /// The records that the volumes of a task lack when it is placed on this node.
 #[must_use]
-pub(crate) fn claims(state: &State, task: &Task, node: &Node) -> Vec<Volume> {
+pub(crate) fn claims(state: &State, task: &Task, node: &Node) -> Vec<DataLocation> {
     let stack = state.service(&task.service).and_then(|service| pinning_stack(state, service, &task.spec));
     let Some(stack) = stack else { return Vec::new() };
     let names: BTreeSet<String> =
         sources_of(task).filter(Source::can_be_claimed).map(|source| source.name).collect();
     let claim = |name: String| match locate(state, stack, &name) {
-        Some(derived) => Volume::clone(&derived),
-        None => Volume {
+        Some(derived) => DataLocation::clone(&derived),
+        None => DataLocation {
             stack: stack.to_owned(),
             name,
             nodes: [(node.id, node.name.clone())].into(),
@@ -231,7 +233,7 @@ pub(crate) fn claims(state: &State, task: &Task, node: &Node) -> Vec<Volume> {
             is_new: true,
         },
     };
-    names.into_iter().filter(|name| state.volume(stack, name).is_none()).map(claim).collect()
+    names.into_iter().filter(|name| state.location(stack, name).is_none()).map(claim).collect()
 }
 
 /// Whether a task's node may create a path: the stack has never had data there.
@@ -241,14 +243,17 @@ pub(crate) fn is_new_path(state: &State, stack: &str, task: &Task, path: &str) -
             && other.running_since.is_some()
             && sources_of(other).any(|source| source.name == path)
     };
-    match state.volume(stack, path) {
-        Some(record) => record.is_new,
-        None => !state.tasks_in_slot(&task.service, task.slot).any(had_it),
-    }
+    let has_existed = match state.location(stack, path) {
+        Some(location) => !location.is_new,
+        None => state.tasks_in_slot(&task.service, task.slot).any(had_it),
+    };
+
+    // The node knows whether a disk is missing there, and asks the gate again.
+    data_gate::volumes::create_empty(WantedData { has_existed, has_lost_its_mount: false }).is_some()
 }
 
 /// The tasks that mount or mounted a volume on its nodes, also those of services that were removed.
-pub fn tasks_with<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = &'a Arc<Task>> {
+pub fn tasks_with<'a>(state: &'a State, volume: &'a DataLocation) -> impl Iterator<Item = &'a Arc<Task>> {
     let nodes = state.nodes().filter(|node| volume.allows(&node.id));
     nodes.flat_map(|node| state.tasks_on_node(&node.id)).filter(|task| {
         task.spec.container.labels.get(STACK_LABEL) == Some(&volume.stack)
@@ -259,7 +264,7 @@ pub fn tasks_with<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Ite
 
 /// The names of the services that mount a volume now.
 #[must_use]
-pub fn services_with(state: &State, volume: &Volume) -> Vec<String> {
+pub fn services_with(state: &State, volume: &DataLocation) -> Vec<String> {
     let mounts = |service: &&Arc<Service>| match &volume.slot {
         Some((name, _)) => *name == service.spec.name && !is_covered(state, volume, &service.spec.options),
         None => group::all_sources(&service.spec).any(|source| source.name == volume.name),
@@ -295,7 +300,7 @@ pub fn is_only_writer(state: &State, service: &Service, task: &Task) -> bool {
     let Some(stack) = pinning_stack(state, service, &task.spec) else { return false };
     let is_on_several = |source: &Source<'_>| {
         source.mount.storage() == Storage::Network
-            || state.volume(stack, &source.name).is_some_and(|volume| volume.nodes.len() > 1)
+            || state.location(stack, &source.name).is_some_and(|volume| volume.nodes.len() > 1)
     };
     service.spec.replicas == 1
         && !service.spec.options.allow_overlap
@@ -320,7 +325,7 @@ pub fn last_node(state: &State, task: &Task) -> Option<NodeId> {
 
 /// `volume shop_db is on node n1`, and what is wrong with that node.
 #[must_use]
-pub fn whereabouts(state: &State, volume: &Volume) -> String {
+pub fn whereabouts(state: &State, volume: &DataLocation) -> String {
     let place = format!("{} is on {}", volume.title(), volume.place());
     let nodes: Vec<_> = volume.nodes.keys().filter_map(|id| state.node(id)).collect();
     match nodes.as_slice() {
@@ -334,7 +339,7 @@ pub fn whereabouts(state: &State, volume: &Volume) -> String {
 }
 
 /// `volume shop_db was on node n1, which was removed`.
-pub(crate) fn loss(volume: &Volume) -> String {
+pub(crate) fn loss(volume: &DataLocation) -> String {
     let fate = if volume.nodes.contains_key(&NodeId::NOWHERE) { "no longer has it" } else { "was removed" };
     format!("{} was on {}, which {fate}", volume.title(), volume.place())
 }

@@ -137,7 +137,7 @@ fn add_volumes(metrics: &mut Metrics, state: &State) {
         let help = "Copies of the volume on other nodes that are up.";
         metrics.gauge("roadstead_volume_copies_available", help, &labels, available.into());
         if volume.options.backup.is_some() {
-            let at = volume.last_backup.as_ref().map_or(0.0, |last| seconds(last.at));
+            let at = volume.backups.last.as_ref().map_or(0.0, |last| seconds(last.at));
             let help = "The time of the volume's last good backup; 0 before the first.";
             metrics.gauge("roadstead_volume_backup_timestamp_seconds", help, &labels, at);
         }

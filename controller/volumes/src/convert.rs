@@ -5,7 +5,7 @@ use std::time::Duration;
 use container_spec::mount::cluster::{Backup, Retention};
 use controller_api::convert;
 use controller_core::command::{VolumeNews, VolumeReport};
-use controller_core::object::cluster_volume::{ClusterVolume, MovePhase, Origin, Pending};
+use controller_core::object::volume::{MovePhase, Origin, Pending, Volume};
 use controller_core::volume::cluster::group::{self, Groups};
 use controller_core::volume::cluster::problems::problems;
 use controller_core::volume::cluster::{self, Role, owner, remedy};
@@ -29,12 +29,7 @@ pub fn milliseconds(time: Duration) -> u64 {
 }
 
 /// One volume, as people see it.
-pub fn shown(
-    state: &State,
-    groups: &Groups<'_>,
-    volume: &ClusterVolume,
-    now: Timestamp,
-) -> v1::ClusterVolume {
+pub fn shown(state: &State, groups: &Groups<'_>, volume: &Volume, now: Timestamp) -> v1::ClusterVolume {
     let name_of = |id: &NodeId| state.node(id).map(|node| node.name.clone()).unwrap_or_default();
     let is_ready = |id: &NodeId| state.node(id).is_some_and(|node| node.is_ready());
     let copies = volume.copies.iter().filter(|(_, copy)| copy.is_wanted).map(|(node, copy)| v1::VolumeCopy {
@@ -47,7 +42,7 @@ pub fn shown(
             && is_ready(node)
             && volume.copies.get(*node).is_some_and(|copy| copy.error.is_empty())
     };
-    let group = volume.holder.and_then(|holder| groups.find(&holder, &volume.name));
+    let group = groups.find(&volume.pinned_node(), &volume.name);
     let mounts = |user: &&group::User<'_>| {
         cluster::of_slot(state, &user.service.template, user.slot).any(|other| other.name == volume.name)
     };
@@ -58,43 +53,45 @@ pub fn shown(
     let options = &volume.options;
     v1::ClusterVolume {
         name: volume.name.clone(),
-        node: volume.holder_name.clone(),
-        is_node_ready: volume.holder.as_ref().is_some_and(is_ready),
+        node: volume.node_name.clone(),
+        is_node_ready: volume.node().as_ref().is_some_and(is_ready),
         epoch: volume.epoch,
         labels: volume.labels.clone().into_iter().collect(),
         services,
         created_at_ms: volume.id,
         size_bytes: options.size.unwrap_or_default(),
-        is_pending: volume.pending.is_some() || volume.applied != volume.revision,
+        is_pending: volume.pending().is_some() || !volume.revision.is_applied(),
         error: volume.error.clone(),
         wanted_copies: options.copies.into(),
         copy_interval_ms: milliseconds(options.every),
         copies: copies.collect(),
         r#move: volume
-            .moving
-            .as_ref()
+            .moving()
             .map(|it| v1::VolumeMove { to: name_of(&it.to), is_finishing: volume.is_finishing() }),
         move_error: volume.move_failure.as_ref().map(|failure| failure.reason.clone()).unwrap_or_default(),
-        is_failing_over: volume.fence.is_some(),
+        is_failing_over: volume.fence().is_some(),
         repository: protection::backup_of(state, volume)
             .map(|backup| backup.repository(&volume.name))
             .unwrap_or_default(),
-        backup_at_ms: volume.last_backup.as_ref().map_or(0, |last| last.at.0),
+        backup_at_ms: volume.backups.last.as_ref().map_or(0, |last| last.at.0),
         problems: problems(state, groups, volume, now),
-        is_plain: volume.is_plain,
+        is_plain: !volume.is_cluster_wide(),
         owner: owner::stack_of(volume).to_owned(),
         options: options.pairs().into_iter().collect(),
-        home: match volume.holder {
-            Some(holder) if !is_ready(&holder) => remedy::homes(state, groups, &volume.name)
-                .first()
-                .map(|node| node.name.clone())
-                .unwrap_or_default(),
-            _ => volume.holder_name.clone(),
-        },
+        home: home(state, groups, volume),
         is_lost: cluster::is_gone(state, volume),
-        is_removed: volume.holder.is_none(),
+        is_removed: volume.is_removed(),
         cleaning_nodes: volume.copies.keys().filter(is_cleaning).map(name_of).collect(),
     }
+}
+
+/// The node on which restored data of a volume would be of use: its own if that is up.
+fn home(state: &State, groups: &Groups<'_>, volume: &Volume) -> String {
+    let is_up = volume.node().and_then(|node| state.node(&node)).is_some_and(|node| node.is_ready());
+    if is_up || volume.is_removed() {
+        return volume.node_name.clone();
+    }
+    remedy::homes(state, groups, &volume.name).first().map(|node| node.name.clone()).unwrap_or_default()
 }
 
 /// All cluster volumes that concern a node, without secrets and images.
@@ -103,7 +100,7 @@ pub fn volume_assignments(state: &State, node: &NodeId) -> v1::VolumeAssignments
     let users = users::on_node(state, node)
         .into_iter()
         .map(|(name, services)| (name, v1::VolumeUsers { services: Vec::from_iter(services) }));
-    let all = state.known_volumes().chain(state.removed_cluster_volumes());
+    let all = state.volumes().chain(state.removed_volumes());
     v1::VolumeAssignments {
         volumes: all.filter_map(|volume| assignment(state, volume, node)).collect(),
         users: users.collect(),
@@ -111,9 +108,9 @@ pub fn volume_assignments(state: &State, node: &NodeId) -> v1::VolumeAssignments
     }
 }
 
-fn assignment(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<v1::VolumeAssignment> {
+fn assignment(state: &State, volume: &Volume, node: &NodeId) -> Option<v1::VolumeAssignment> {
     let role = cluster::role(state, volume, node)?;
-    let moving = volume.moving.as_ref().filter(|moving| role == Role::Holder || moving.to == *node);
+    let moving = volume.moving().filter(|moving| role == Role::Holder || moving.to == *node);
     let mut group =
         moving.filter(|_| role != Role::Holder).map_or(&volume.group, |moving| &moving.volumes).clone();
     if group.is_empty() {
@@ -123,10 +120,10 @@ fn assignment(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<v1
         name: volume.name.clone(),
         id: volume.id,
         epoch: volume.epoch,
-        revision: volume.revision,
+        revision: volume.revision.current,
         labels: volume.labels.clone(),
         size_bytes: volume.options.size.unwrap_or_default(),
-        is_plain: volume.is_plain,
+        is_plain: !volume.is_cluster_wide(),
         trash_before_epoch: volume.trash_before_epoch,
         group,
         r#move: moving.map(|moving| v1::AssignedMove {
@@ -151,7 +148,7 @@ fn assignment(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<v1
     told.copy_interval_ms = if copy.is_wanted { milliseconds(volume.options.every) } else { 0 };
     let max_loss = volume.options.failover.as_ref().map(|failover| failover.max_loss);
     told.max_copy_age_ms = milliseconds(max_loss.unwrap_or(MIN_BEHIND.max(3 * volume.options.every)));
-    if let Some(holder) = volume.holder.and_then(|holder| state.node(&holder)) {
+    if let Some(holder) = volume.node().and_then(|holder| state.node(&holder)) {
         told.holder_id = holder.id.to_string();
         told.holder_address.clone_from(&holder.description.address);
         told.is_holder_ready = holder.is_ready();
@@ -159,15 +156,15 @@ fn assignment(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<v1
     Some(told)
 }
 
-fn for_holder(state: &State, volume: &ClusterVolume, mut told: v1::VolumeAssignment) -> v1::VolumeAssignment {
-    told.set_pending(match &volume.pending {
+fn for_holder(state: &State, volume: &Volume, mut told: v1::VolumeAssignment) -> v1::VolumeAssignment {
+    told.set_pending(match volume.pending() {
         None => volume_assignment::Pending::None,
         Some(Pending::Claim | Pending::Create(_)) => volume_assignment::Pending::Create,
         Some(Pending::Adopt) => volume_assignment::Pending::Adopt,
         Some(Pending::Promote { .. }) => volume_assignment::Pending::Promote,
         Some(Pending::Replace { .. }) => volume_assignment::Pending::Replace,
     });
-    match volume.pending.clone() {
+    match volume.pending().cloned() {
         Some(Pending::Replace { from, handed_over }) => {
             told.replacement = from;
             told.handed_over_epoch = handed_over;
@@ -190,14 +187,14 @@ fn for_holder(state: &State, volume: &ClusterVolume, mut told: v1::VolumeAssignm
     let kept =
         volume.copies.values().map(|copy| copy.snapshot.clone()).filter(|snapshot| !snapshot.is_empty());
     v1::VolumeAssignment {
-        is_applied: volume.pending.is_none() && volume.applied == volume.revision && volume.error.is_empty(),
+        is_applied: volume.pending().is_none() && volume.revision.is_applied() && volume.error.is_empty(),
         error: volume.error.clone(),
         lease_ms: volume.options.failover.as_ref().map_or(0, |failover| milliseconds(failover.lease)),
         readers: readers.map(ToString::to_string).collect(),
         kept_snapshots: kept.collect(),
         backup: protection::backup_of(state, volume).map(|wanted| backup(state, volume, wanted)),
-        empty_check_interval_ms: milliseconds(volume.empty_check),
-        is_known_empty: volume.is_empty,
+        empty_check_interval_ms: milliseconds(volume.empty_check_interval()),
+        is_known_empty: volume.is_known_empty(),
         ..told
     }
 }
@@ -218,14 +215,15 @@ pub fn repository(wanted: &Backup, name: &str, keeps_all: bool) -> v1::AssignedB
     }
 }
 
-fn backup(state: &State, volume: &ClusterVolume, wanted: &Backup) -> v1::AssignedBackup {
+fn backup(state: &State, volume: &Volume, wanted: &Backup) -> v1::AssignedBackup {
     let of_cluster = state.protection().policy.as_ref().filter(|_| volume.options.backup.is_none());
-    let keeps_all = volume.keep_all_until.or(of_cluster.and_then(|policy| policy.keep_all_until)).is_some();
+    let keeps_all =
+        volume.backups.keep_all_until.or(of_cluster.and_then(|policy| policy.keep_all_until)).is_some();
     let has_hooks = !wanted.before.is_empty() || !wanted.after.is_empty();
 
     v1::AssignedBackup {
         interval_ms: if of_cluster.is_some() { 0 } else { milliseconds(wanted.every) },
-        last_at_ms: volume.last_backup.as_ref().map_or(0, |last| last.at.0),
+        last_at_ms: volume.backups.last.as_ref().map_or(0, |last| last.at.0),
         before: wanted.before.clone(),
         after: wanted.after.clone(),
         service: wanted.service.clone(),

@@ -17,13 +17,15 @@ pub enum Command {
     Adopt,
     /// `volume snapshot rm`.
     RemoveSnapshot,
+    /// `controller restore` on new hosts, whose volumes come from their backups or start empty.
+    Recover,
 }
 
 impl Command {
     pub(crate) fn act(self) -> Act {
         match self {
             Self::Remove | Self::Purge | Self::RemoveSnapshot => Act::Delete,
-            Self::Replace | Self::FailOver | Self::Adopt => Act::Replace,
+            Self::Replace | Self::FailOver | Self::Adopt | Self::Recover => Act::Replace,
         }
     }
 }

@@ -13,7 +13,11 @@
 #![warn(missing_docs)]
 
 mod command;
+pub mod jobs;
+#[cfg(test)]
+mod manual;
 mod policy;
+pub mod volumes;
 
 pub use self::command::Command;
 pub use self::policy::{Description, Policy};
@@ -51,7 +55,6 @@ impl Permit {
         Self(Reason::Command(command))
     }
 
-    #[expect(dead_code, reason = "the policies' functions follow")]
     fn for_policy(policy: Policy) -> Self {
         Self(Reason::Policy(policy))
     }

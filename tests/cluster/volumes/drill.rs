@@ -10,6 +10,7 @@ mod files;
 mod judge;
 mod losses;
 mod steps;
+mod surroundings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -59,6 +60,7 @@ struct Drill<'a, 'h> {
     /// Files of `ctl cluster backup`, each with the nodes that have joined since.
     states: Vec<(String, BTreeSet<usize>)>,
     fault: Option<faults::Fault>,
+    job: Option<surroundings::JobRuns>,
     /// Nothing was done since the last judgement.
     is_settled: bool,
 }
@@ -75,6 +77,7 @@ fn no_command_loses_data() {
             backups: Vec::new(),
             states: Vec::new(),
             fault: None,
+            job: None,
             is_settled: false,
         };
         drill.set_up();
@@ -103,6 +106,7 @@ impl Drill<'_, '_> {
     fn set_up(&mut self) {
         self.write("keys", "RESTIC_PASSWORD=open-sesame");
         self.ctl("cluster update --lost-after 12s");
+        self.run_job();
         STACKS.into_iter().for_each(|stack| self.deploy(stack, &format!("{stack}_data")));
         self.settle();
         self.back_up_controller();

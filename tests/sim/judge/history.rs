@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use controller_core::command::VolumeChange;
-use controller_core::object::cluster_volume::{ClusterVolume, Pending};
+use controller_core::object::volume::{Pending, Volume};
 use controller_core::volume::cluster::failover;
 use controller_core::volume::cluster::group::Groups;
 use controller_core::{Change, Command, State};
@@ -58,12 +58,12 @@ impl Histories {
     ) -> Result<Vec<&'static str>, Broken> {
         let is_report = matches!(command, Command::ChangeVolume { change, .. } if matches!(**change, VolumeChange::Report { .. }));
         let mut events = Vec::new();
-        for old in before.known_volumes() {
-            if old.is_empty && self.last.get(&epoch_of(old)).is_some_and(|content| *content != 0) {
+        for old in before.volumes() {
+            if old.is_known_empty() && self.last.get(&epoch_of(old)).is_some_and(|content| *content != 0) {
                 return Err(Broken::new("a failover leaves no data behind", &old.name));
             }
-            let (end, event) = match after.known_volume(&old.name).filter(|new| new.id == old.id) {
-                None if old.fence.is_some() && old.is_empty => {
+            let (end, event) = match after.volume(&old.name).filter(|new| new.id == old.id) {
+                None if old.fence().is_some() && old.is_known_empty() => {
                     (End::FailedOver { is_leased: false }, "empty volumes left behind")
                 }
                 None => (End::Removed, "volumes removed"),
@@ -71,7 +71,7 @@ impl Histories {
                 Some(_) if is_report => (End::Moved, "volumes moved"),
                 Some(new) => {
                     check_failover(before, old, new)?;
-                    let is_leased = old.options.failover.is_some() && old.applied == old.revision;
+                    let is_leased = old.options.failover.is_some() && old.revision.is_applied();
                     (
                         End::FailedOver { is_leased },
                         if is_leased { "failovers with a lease" } else { "failovers by hand" },
@@ -83,7 +83,7 @@ impl Histories {
         }
         check_instant(after, command)?;
         check_reports(before, after, command)?;
-        let is_changed = |new: &&Arc<ClusterVolume>| before.cluster_volume(&new.name) != Some(*new);
+        let is_changed = |new: &&Arc<Volume>| before.cluster_volume(&new.name) != Some(*new);
         after.cluster_volumes().filter(is_changed).try_for_each(|volume| self.check_copies(volume))?;
         Ok(events)
     }
@@ -94,9 +94,9 @@ impl Histories {
     }
 
     /// Every copy that could take over has an earlier state of what the holder has, or is about to have.
-    fn check_copies(&self, volume: &ClusterVolume) -> Result<(), Broken> {
+    fn check_copies(&self, volume: &Volume) -> Result<(), Broken> {
         let content = |snapshot: &String| self.snapshots.get(&(volume.name.clone(), snapshot.clone()));
-        let promoted = match &volume.pending {
+        let promoted = match volume.pending() {
             Some(Pending::Promote { snapshot, .. }) => content(snapshot),
             _ => None,
         };
@@ -158,20 +158,20 @@ impl Histories {
     }
 }
 
-fn epoch_of(volume: &ClusterVolume) -> Epoch {
+fn epoch_of(volume: &Volume) -> Epoch {
     (volume.name.clone(), volume.id, volume.epoch)
 }
 
 /// A failover that nobody has asked for keeps to the volume's options.
-fn check_failover(before: &State, old: &ClusterVolume, new: &ClusterVolume) -> Result<(), Broken> {
-    if old.fence.as_ref().is_some_and(|fence| fence.to.is_some()) {
+fn check_failover(before: &State, old: &Volume, new: &Volume) -> Result<(), Broken> {
+    if old.fence().is_some_and(|fence| fence.to.is_some()) {
         return Ok(());
     }
     let Some(policy) = &old.options.failover else {
         return Err(Broken::new("with on-loss: wait a volume waits for its node", &old.name));
     };
-    let lost_at = old.holder.and_then(|id| before.node(&id)).and_then(|node| node.lost_at());
-    let copy = new.holder.and_then(|id| old.copies.get(&id));
+    let lost_at = old.node().and_then(|id| before.node(&id)).and_then(|node| node.lost_at());
+    let copy = new.node().and_then(|id| old.copies.get(&id));
     match lost_at.zip(copy).map(|(lost_at, copy)| lost_at.since(copy.as_of)) {
         Some(loss) if loss > policy.max_loss => {
             Err(Broken::new("no failover loses more than max-loss", format!("{} loses {loss:?}", old.name)))
@@ -184,12 +184,10 @@ fn check_failover(before: &State, old: &ClusterVolume, new: &ClusterVolume) -> R
 fn check_reports(before: &State, after: &State, command: &Command) -> Result<(), Broken> {
     let Command::ChangeVolume { change, .. } = command else { return Ok(()) };
     let VolumeChange::Report { reports, .. } = &**change else { return Ok(()) };
-    let Some(report) =
-        reports.iter().find(|it| before.known_volume(&it.name) != after.known_volume(&it.name))
-    else {
+    let Some(report) = reports.iter().find(|it| before.volume(&it.name) != after.volume(&it.name)) else {
         return Ok(());
     };
-    if reports.iter().all(|it| before.known_volume(&it.name).is_some_and(|known| known.epoch != it.epoch)) {
+    if reports.iter().all(|it| before.volume(&it.name).is_some_and(|known| known.epoch != it.epoch)) {
         return Err(Broken::new("a report of another epoch changes nothing", &report.name));
     }
     for group in Groups::of(after).iter().filter(|group| group.names.len() > 1) {
@@ -210,10 +208,10 @@ fn check_instant(after: &State, command: &Command) -> Result<(), Broken> {
     let Command::Plan(plan) = command else { return Ok(()) };
     for change in &plan.changes {
         let Change::Volume(change) = change else { continue };
-        let VolumeChange::FailOver { volumes, to } = &**change else { continue };
+        let VolumeChange::FailOver { volumes, to, .. } = &**change else { continue };
         let moved = volumes.iter().filter_map(|(name, _)| after.cluster_volume(name));
         let mut snapshots =
-            moved.filter(|volume| volume.holder == Some(*to)).filter_map(|volume| match &volume.pending {
+            moved.filter(|volume| volume.node() == Some(*to)).filter_map(|volume| match volume.pending() {
                 Some(Pending::Promote { snapshot, .. }) => Some(snapshot),
                 _ => None,
             });

@@ -75,7 +75,7 @@ pub(super) fn plan(state: &State, name: String, wish: VolumeWish, at: Timestamp)
             VolumeChange::Fence { volumes: group.names, from: group.node, to }
         }
         VolumeWish::CancelMove => {
-            let moving = state.cluster_volume(&name).and_then(|volume| volume.moving.as_ref());
+            let moving = state.cluster_volume(&name).and_then(|volume| volume.moving());
             let attempt = moving.ok_or("it is not being moved")?.attempt;
             VolumeChange::AbortMove { name, attempt, reason: "it was cancelled".to_owned() }
         }

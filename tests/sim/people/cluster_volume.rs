@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use controller_core::object::cluster_volume::MoveLimits;
+use controller_core::object::volume::MoveLimits;
 use controller_core::volume::cluster::failover;
 use controller_core::{NodeId, State};
 use itest::rng::Rng;
@@ -20,7 +20,7 @@ pub(crate) enum VolumeWish {
 
 /// What somebody may want who sees this state.
 pub(super) fn wish(rng: &mut Rng, state: &State) -> Option<Call> {
-    let of_stacks = state.volumes().map(|record| &record.name);
+    let of_stacks = state.locations().map(|record| &record.name);
     let names: Vec<&String> = state.cluster_volumes().map(|volume| &volume.name).chain(of_stacks).collect();
     if names.is_empty() {
         return None;
@@ -31,7 +31,7 @@ pub(super) fn wish(rng: &mut Rng, state: &State) -> Option<Call> {
             let to = volume.copies.keys().nth(rng.index(volume.copies.len() + 1));
             rng.percent(50).then_some(VolumeWish::FailOver(to.copied()))?
         }
-        Some(volume) if volume.moving.is_some() => rng.percent(30).then_some(VolumeWish::CancelMove)?,
+        Some(volume) if volume.moving().is_some() => rng.percent(30).then_some(VolumeWish::CancelMove)?,
         _ => {
             let to = state.nodes().nth(rng.index(state.nodes().count().max(1)))?;
             let max_pause = rng.percent(30).then(|| Duration::from_millis(rng.between(200, 3000)));

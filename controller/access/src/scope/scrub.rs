@@ -19,7 +19,7 @@ pub(super) fn foreign_names<'a>(state: &'a State, user: &'a User) -> BTreeSet<&'
             .chain([object])
     });
     let volumes =
-        state.known_volumes().map(|volume| &volume.name).chain(state.volumes().map(|record| &record.name));
+        state.volumes().map(|volume| &volume.name).chain(state.locations().map(|record| &record.name));
     let all = services
         .chain(state.stack_names().into_iter().map(Object::stack))
         .chain(state.networks().map(|network| Object::network(network)))

@@ -87,8 +87,8 @@ fn of_nodes(call: &str) -> Option<Guard> {
         "Volumes/ExportVolume" => check::<v1::ExportVolumeRequest>(|scope, it| {
             scope.volume(&it.name)?;
             let known =
-                scope.state.known_volume(&it.name).ok_or_else(|| ApiError::not_found("volume", &it.name))?;
-            scope.refuse_if(known.is_elsewhere, "export a host's folder, a device or a plugin's volume")
+                scope.state.volume(&it.name).ok_or_else(|| ApiError::not_found("volume", &it.name))?;
+            scope.refuse_if(!known.is_on_own_disk(), "export a host's folder, a device or a plugin's volume")
         }),
         "Volumes/ListTrash" => filter::<v1::ListTrashResponse>(|scope, it| {
             it.entries.retain(|entry| trash(scope, &entry.key).is_ok());

@@ -63,7 +63,7 @@ pub fn difference(difference: &Difference) -> v1::StackDifference {
 }
 
 /// Where a volume or host path of a stack is, and who mounts it.
-pub fn stack_volume(state: &State, volume: &controller_core::Volume) -> v1::StackVolume {
+pub fn stack_volume(state: &State, volume: &controller_core::DataLocation) -> v1::StackVolume {
     let mut nodes: Vec<String> = volume.nodes.values().cloned().collect();
     nodes.sort();
     v1::StackVolume {

@@ -160,12 +160,12 @@ fn labelled(labels: &BTreeMap<String, String>) -> &str {
 
 /// `None`: the cluster knows of no data under this name, or only of data that its namespace's stack mounts.
 fn of_volume<'a>(state: &'a State, name: &'a str) -> Option<&'a str> {
-    let known = state.known_volume(name).map(|volume| owner::stack_of(volume));
+    let known = state.volume(name).map(|volume| owner::stack_of(volume));
     if known.is_some_and(|stack| !stack.is_empty()) {
         return known;
     }
-    let mut records = state.volumes().filter(|record| record.name == name);
-    if state.volume(namespace(state, name), name).is_some() {
+    let mut records = state.locations().filter(|record| record.name == name);
+    if state.location(namespace(state, name), name).is_some() {
         return None;
     }
     if let Some(record) = records.next() {

@@ -142,7 +142,7 @@ fn audited(state: &State, command: &Command) -> AuditedAction {
         Command::SetAbsence { .. } => plain("change", "how long nodes may be away".to_owned()),
         Command::ChangeUnderlay(_) => plain("change", "encryption between nodes".to_owned()),
         Command::SetStrictDefaults { .. } => plain("change", "security defaults of stacks".to_owned()),
-        Command::ForgetVolume { name, .. } => plain("forget", crate::object::volume::title(name)),
+        Command::ForgetVolume { name, .. } => plain("forget", crate::object::location::title(name)),
         Command::ChangeVolume { change, .. } => {
             let names: Vec<String> = apply::names(state, change).into_iter().collect();
             plain(volume_action(change), format!("volume {}", names.join(", ")))

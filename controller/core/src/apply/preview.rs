@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use container_spec::preview::is_own_name;
+use data_gate::volumes::PreviewVolume;
 
 use crate::command::{Command, VolumeChange};
 use crate::event::Event;
@@ -94,8 +95,12 @@ fn clean_up(state: &mut State, stack: &str, done: &[NodeId], at: Timestamp) -> V
 fn delete_objects(state: &mut State, stack: &str, at: Timestamp) -> Vec<Event> {
     let mut events = Vec::new();
     let before = state.clone();
-    for volume in protection::of_stack(&before, stack).filter(|volume| is_own_name(stack, &volume.name)) {
-        let change = Box::new(VolumeChange::Purge { name: volume.name.clone() });
+    let has_preview_ended = state.preview(stack).is_some_and(|preview| preview.cleanup.is_some());
+    for volume in protection::of_stack(&before, stack) {
+        let observed = PreviewVolume { has_preview_ended, is_own: is_own_name(stack, &volume.name) };
+        let Some(permit) = data_gate::volumes::delete_with_preview(observed) else { continue };
+
+        let change = Box::new(VolumeChange::Purge { name: volume.name.clone(), permitted: permit.into() });
         if let Ok(purged) = super::try_apply(state, &Command::ChangeVolume { change, at }) {
             state.protection_mut().removed.remove(&volume.name);
             events.extend(purged);
@@ -103,7 +108,7 @@ fn delete_objects(state: &mut State, stack: &str, at: Timestamp) -> Vec<Event> {
     }
     // Forgetting a volume with an ID would leave its data on the node.
     let records =
-        state.volumes().filter(|record| record.stack == stack && state.known_volume(&record.name).is_none());
+        state.locations().filter(|record| record.stack == stack && state.volume(&record.name).is_none());
     let networks = state.networks().filter(|network| is_of_stack(&network.spec.labels, stack));
     let files = state.files().filter(|file| is_of_stack(&file.labels, stack));
     let commands: Vec<Command> = records

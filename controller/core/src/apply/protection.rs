@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use container_spec::mount::backup::GRACE_PERIOD;
+use data_gate::{Command, Permit};
 
 use super::carry_out;
 use crate::command::Change;
@@ -10,13 +11,13 @@ use crate::command::protection::{Inventory, ProtectionChange, RunningTask};
 use crate::event::Event;
 use crate::ids::{NodeId, TaskId};
 use crate::membership::node;
-use crate::object::cluster_volume::ClusterVolume;
 use crate::object::protection::{BackupPolicy, Recovery, Trash};
-use crate::object::{Attempts, Desired, Task, TaskState};
+use crate::object::volume::{BackupStatus, Transition};
+use crate::object::{Attempts, Desired, Task, TaskState, Volume};
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::cluster;
-use crate::volume::cluster::apply::{disks, erase, forget};
+use crate::volume::cluster::apply::{LiveData, disks, forget, retire};
 use crate::volume::protection::{self, update_recovery};
 
 /// What is no news changes nothing, and has no event.
@@ -56,7 +57,7 @@ pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
             update_recovery(&mut next, |recovery| recovery.error.clone_from(error));
         }
     }
-    if next.protection == state.protection && next.cluster_volumes.ptr_eq(&state.cluster_volumes) {
+    if next.protection == state.protection && next.volumes.ptr_eq(&state.volumes) {
         return Vec::new();
     }
     next.index.cluster_volumes = next.version;
@@ -68,23 +69,20 @@ pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
 /// Whatever was under way at the time of the backup has ended long since, one way or the other.
 fn restored(state: &mut State, at: Timestamp) {
     let keep_all_until = Some(at.plus(GRACE_PERIOD));
-    for known in state.cluster_volumes.values().cloned().collect::<Vec<_>>() {
-        if known.holder.is_none() {
+    for known in state.volumes.values().cloned().collect::<Vec<_>>() {
+        let mut volume = Volume::clone(&known);
+        if volume.change_state(Transition::RestoreControllers).is_err() {
+            // The volume was removed. Its nodes say again what they have.
             forget(state, &known.name);
             continue;
         }
-        let mut volume = ClusterVolume {
-            moving: None,
-            fence: None,
-            also_on: None,
-            keep_all_until,
-            ..ClusterVolume::clone(&known)
-        };
-        volume.pending.take_if(|_| known.is_new());
+
+        volume.other_disks.duplicate = None;
+        volume.backups.keep_all_until = keep_all_until;
         volume.copies.values_mut().for_each(|copy| copy.snapshot.clear());
         // A node must not take a new move for one that it has seen since the backup.
         volume.serial = volume.serial.max(at.0);
-        state.put_cluster_volume(volume);
+        state.put_volume(volume);
     }
     let awaited = state.nodes().map(|node| node.id).collect();
     let protection = state.protection_mut();
@@ -100,14 +98,17 @@ fn remove_hosts(state: &mut State, is_latest: bool) {
             recovery.former_nodes.insert(node.name.clone(), node.labels.clone());
         }
     }
-    for volume in state.known_volumes().cloned().collect::<Vec<_>>() {
+    for volume in state.volumes().cloned().collect::<Vec<_>>() {
         if protection::backup_of(state, &volume).is_some() {
-            let known = volume.last_backup.as_ref().filter(|_| !is_latest);
+            let known = volume.backups.last.as_ref().filter(|_| !is_latest);
             recovery
                 .volumes
                 .insert(volume.name.clone(), known.map(|last| last.id.clone()).unwrap_or_default());
         } else if volume.ownership.opts_out {
-            erase(state, ClusterVolume::clone(&volume), 0);
+            #[expect(clippy::disallowed_methods, reason = "`controller restore` on new hosts")]
+            let permit = Permit::for_command(Command::Recover);
+            // Only a volume that was removed before is refused.
+            let _ = retire(state, Volume::clone(&volume), LiveData::SetAside, permit.into());
         }
     }
     recovery.images = state.protection.last_backup.iter().flat_map(|last| last.images.clone()).collect();
@@ -134,7 +135,7 @@ fn with_task(mut state: State, node: NodeId, running: &RunningTask, at: Timestam
     let spec = Arc::clone(owner.template_of(slot));
     let volumes: Vec<_> = cluster::of_slot(&state, &spec, slot).collect();
     let has_its_data =
-        volumes.iter().all(|volume| volume.holder == Some(node) && running.volumes.contains(&volume.name));
+        volumes.iter().all(|volume| volume.node() == Some(node) && running.volumes.contains(&volume.name));
     if volumes.is_empty() || !has_its_data || state.task(&id).is_some() || !spec.container.generic.is_empty()
     {
         return None;
@@ -175,13 +176,10 @@ fn set_policy(state: &mut State, mut policy: Option<BackupPolicy>, at: Timestamp
     }
     if old.as_ref().map(|old| &old.backup.to) != policy.as_ref().map(|new| &new.backup.to) {
         state.protection_mut().last_backup = None;
-        let covered = state.known_volumes().filter(|volume| volume.options.backup.is_none());
-        for volume in covered.cloned().collect::<Vec<_>>() {
-            state.put_cluster_volume(ClusterVolume {
-                last_backup: None,
-                backup_error: String::new(),
-                ..ClusterVolume::clone(&volume)
-            });
+        let covered = state.volumes().filter(|volume| volume.options.backup.is_none());
+        for mut volume in covered.map(|volume| Volume::clone(volume)).collect::<Vec<_>>() {
+            volume.backups = BackupStatus { last: None, error: String::new(), ..volume.backups };
+            state.put_volume(volume);
         }
     }
     state.protection_mut().policy = policy;

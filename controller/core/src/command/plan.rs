@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::VolumeChange;
 use crate::ids::{NodeId, ServiceId, TaskId};
-use crate::object::{Attempts, Desired, NodeStatus, Volume};
+use crate::object::{Attempts, DataLocation, Desired, NodeStatus};
 use crate::time::Timestamp;
 
 /// The changes of one pass, carried out in this order. A change that no longer fits what the State has become
@@ -66,7 +66,7 @@ pub enum Change {
         desired: Desired,
     },
     /// The node of a stack's volume that has none yet.
-    Claim(Volume),
+    Claim(DataLocation),
     /// Something about cluster volumes.
     Volume(Box<VolumeChange>),
     /// A node for a pending task.

@@ -1,4 +1,6 @@
-//! What people, the leader and agents change of cluster volumes. How each is checked: `apply/cluster_volume.rs`.
+//! The changes of volumes that users, the leader and agents propose. `volume/cluster/apply.rs` checks and applies them.
+//!
+//! A change that gives up data has a field `permitted`, so it cannot be proposed without a permit of the gate.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ids::NodeId,
     object::{
-        cluster_volume::{MoveLimits, Ownership, Pending},
         protection::DiskVolume,
+        volume::{MoveLimits, Ownership, Pending, Permitted},
     },
 };
 
@@ -19,34 +21,26 @@ use crate::{
 pub enum VolumeChange {
     /// Gives a name to a volume on a node.
     Create {
-        /// Its name.
         name: String,
-        /// Its holder.
+        /// The node that is to have the live data.
         node: NodeId,
-        /// Free text by key.
         labels: BTreeMap<String, String>,
-        /// What is asked of it.
         options: Options,
         /// Where its data comes from.
         pending: Pending,
     },
     /// Declares the data of a node to be that of a volume whose holder is gone or lacks it.
     Relocate {
-        /// The volume.
         name: String,
-        /// Its new holder.
+        /// The node whose data is taken.
         node: NodeId,
+        #[serde(skip, default = "Permitted::when_proposed")]
+        permitted: Permitted,
     },
     /// Replaces the options. The size never shrinks.
-    Configure {
-        /// The volume.
-        name: String,
-        /// All of them.
-        options: Options,
-    },
+    Configure { name: String, options: Options },
     /// Says which volumes are copied together with one, and to which nodes.
     PlaceCopies {
-        /// The volume.
         name: String,
         /// It, and the others.
         group: Vec<String>,
@@ -55,7 +49,6 @@ pub enum VolumeChange {
     },
     /// Has the holder of an anonymous volume say whether it is empty. It becomes a cluster volume.
     CheckEmpty {
-        /// The volume.
         name: String,
         /// Where it is.
         node: NodeId,
@@ -95,74 +88,62 @@ pub enum VolumeChange {
         name: String,
         /// As it was seen.
         attempt: u64,
-        /// Why.
         reason: String,
     },
     /// Forgets why a drain could not move a volume.
-    ClearMoveFailure {
-        /// The volume.
-        name: String,
-    },
-    /// Starts a failover: the holder gets no more leases.
+    ClearMoveFailure { name: String },
+    /// Starts a failover: the volume's node gets no more leases.
     Fence {
         /// Those that fail over together.
         volumes: Vec<String>,
-        /// Their holder.
+        /// The node that has them.
         from: NodeId,
         /// The copy that somebody chose.
         to: Option<NodeId>,
     },
     /// Calls a failover off.
-    Unfence {
-        /// The volume.
-        name: String,
-    },
+    Unfence { name: String },
     /// Makes a copy the live data.
     FailOver {
         /// Each with the number of its fence.
         volumes: Vec<(String, u64)>,
         /// The node with the copies.
         to: NodeId,
+        #[serde(skip, default = "Permitted::when_proposed")]
+        permitted: Permitted,
     },
     /// Gives an ID to a stack's plain volume.
     Identify {
-        /// The volume.
         name: String,
         /// Where it is.
         node: NodeId,
     },
     /// Says whose a volume is.
     Own {
-        /// The volume.
         name: String,
         /// As its services say.
         ownership: Ownership,
     },
     /// Makes the other node that has its live data the holder, since the holder is gone.
-    Follow {
-        /// The volume.
-        name: String,
-    },
+    Follow { name: String },
     /// Puts other data in the place of some volumes, all at once.
     Replace(Vec<Replacement>),
     /// Lets a shorter `keep` take effect.
-    ResumeRetention {
-        /// The volume.
-        name: String,
-    },
+    ResumeRetention { name: String },
     /// Has all data of a volume deleted at once.
     Purge {
-        /// The volume.
         name: String,
+        #[serde(skip, default = "Permitted::when_proposed")]
+        permitted: Permitted,
     },
     /// Has all data of a volume moved to the trash.
     Remove {
-        /// The volume.
         name: String,
+        #[serde(skip, default = "Permitted::when_proposed")]
+        permitted: Permitted,
     },
     /// What one agent says.
     Report {
-        /// Who.
         node: NodeId,
         /// They take effect together.
         reports: Vec<VolumeReport>,
@@ -180,18 +161,18 @@ pub struct Replacement {
     pub volume: DiskVolume,
     /// The epoch of the volume that it replaces, as it was seen; 0: there is none.
     pub replaces: u64,
+    #[serde(skip, default = "Permitted::when_proposed")]
+    pub permitted: Permitted,
 }
 
 /// What an agent says of one volume. It counts only for the ID and epoch that it names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeReport {
-    /// The volume.
     pub name: String,
     /// As it was assigned.
     pub id: u64,
     /// As it was assigned.
     pub epoch: u64,
-    /// What happened.
     pub news: VolumeNews,
     /// Why it did not; empty if it did.
     pub error: String,
@@ -201,7 +182,7 @@ pub struct VolumeReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeNews {
-    /// The holder has the live data, as these options ask.
+    /// The volume's node has the live data, as these options ask.
     Held {
         /// Of the options.
         revision: u64,
@@ -237,7 +218,7 @@ pub enum VolumeNews {
         /// Of the move.
         attempt: u64,
     },
-    /// The holder has made a backup.
+    /// The volume's node has made a backup.
     BackedUp {
         /// restic's ID of it.
         id: String,
@@ -245,14 +226,14 @@ pub enum VolumeNews {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         repository: String,
     },
-    /// The holder has looked for data in it.
+    /// The volume's node has looked for data in it.
     Checked {
         /// It has found none.
         is_empty: bool,
     },
-    /// The holder has no data with this ID.
+    /// The volume's node has no data with this ID.
     Missing,
-    /// The holder has looked at a volume that it had before it got an ID.
+    /// The volume's node has looked at a volume that it had before it got an ID.
     Described {
         /// Those that name its stack and slot.
         labels: BTreeMap<String, String>,

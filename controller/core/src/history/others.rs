@@ -1,4 +1,4 @@
-//! The events of volumes, certificates, alerts, networks, secrets, configs, users and the cluster's settings.
+//! The events of certificates, alerts, networks, secrets, configs, users and the cluster's settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,6 @@ use crate::command::Command;
 use crate::event::Event;
 use crate::object::STACK_LABEL;
 use crate::object::alert::{AlertChange, Alerting, Finding};
-use crate::object::cluster_volume::{ClusterVolume, Pending};
 use crate::object::routing::{Routing, RoutingChange};
 use crate::spec::FileKind;
 use crate::state::State;
@@ -17,25 +16,7 @@ pub(super) fn records(before: &Before, state: &State, command: &Command, changes
     let mut records: Vec<Record> = changes.iter().filter_map(|change| plain(before, state, change)).collect();
     // One change can move a whole group of volumes, and names only one of them.
     if changes.iter().any(|change| matches!(change, Event::VolumeChanged(_) | Event::ProtectionChanged)) {
-        for old in before.volumes.values().filter(|old| old.holder.is_some()) {
-            match state.known_volume(&old.name) {
-                Some(new) if Arc::ptr_eq(old, new) || old.is_plain != new.is_plain => {}
-                Some(new) => records.extend(volume_change(state, old, new)),
-                None => records.push(volume(old, "remove", "was removed")),
-            }
-        }
-        let existed =
-            |name: &String| before.volumes.get(name).is_some_and(|old| old.holder.is_some() && !old.is_plain);
-        for new in state.cluster_volumes().filter(|new| !existed(&new.name)) {
-            // A stack's volume becomes the cluster's with its first move.
-            let how = if new.is_new() { "was created" } else { "became a cluster volume" };
-            records.push(volume(new, "create", &format!("{how} on node {}", new.holder_name)));
-            records.extend(volume_change(
-                state,
-                &ClusterVolume { moving: None, ..ClusterVolume::clone(new) },
-                new,
-            ));
-        }
+        records.extend(super::volumes::records(before, state));
     }
     match command {
         Command::Routing(_) => {
@@ -108,50 +89,6 @@ fn setting(command: &Command) -> Option<&'static str> {
         },
         _ => return None,
     })
-}
-
-fn volume(volume: &ClusterVolume, action: &'static str, predicate: &str) -> Record {
-    Record::new("volume", &volume.name, action, predicate)
-        .with("node", &volume.holder_name)
-        .with("stack", crate::volume::cluster::owner::stack_of(volume))
-}
-
-fn volume_change(state: &State, old: &ClusterVolume, new: &ClusterVolume) -> Vec<Record> {
-    let mut records = Vec::new();
-    if old.epoch != new.epoch && matches!(new.pending, Some(Pending::Replace { .. })) {
-        records.push(volume(new, "restore", "was given other data"));
-    } else if old.holder != new.holder && crate::volume::cluster::is_gone(state, new) {
-        records.push(
-            volume(new, "fail", "is missing")
-                .warning(&format!("node {} does not have its data", old.holder_name)),
-        );
-    } else if old.holder != new.holder {
-        let route = format!("from node {} to {}", old.holder_name, new.holder_name);
-        records.push(match old.fence.as_ref().and(new.last_failover.as_ref()) {
-            Some(failover) => volume(new, "failover", &format!("failed over {route}")).warning(&format!(
-                "a copy took its place; writes of the last {} s are missing",
-                failover.loss.as_secs() + 1
-            )),
-            None => volume(new, "moved", &format!("was moved {route}")),
-        });
-    } else if let (None, Some(moving)) = (&old.moving, &new.moving) {
-        let target = state.node(&moving.to).map_or("", |node| &node.name);
-        let cause = if moving.is_drain { "its node is being drained" } else { "" };
-        records.push(volume(new, "move", &format!("is moving to node {target}")).because(cause));
-    }
-    if let Some(failure) = new.move_failure.as_ref().filter(|_| old.move_failure != new.move_failure) {
-        records.push(volume(new, "fail", "was not moved").warning(&failure.reason));
-    }
-    if new.last_backup.is_some() && old.last_backup != new.last_backup {
-        records.push(volume(new, "backup", "was backed up"));
-    }
-    if old.backup_error.is_empty() && !new.backup_error.is_empty() {
-        records.push(volume(new, "fail", "was not backed up").warning(&new.backup_error));
-    }
-    if old.options != new.options {
-        records.push(volume(new, "change", "has other options"));
-    }
-    records
 }
 
 fn certificates(old: &Routing, new: &Routing) -> Vec<Record> {

@@ -84,7 +84,7 @@ fn add_down(report: &mut Report<'_>, node: &Node) {
         summary += &format!("; replicas of {} wait for it", text::list(services.iter().copied()));
     }
     let has_data = report.state.cluster_volumes().any(|volume| {
-        volume.holder == Some(node.id) || volume.copies.get(&node.id).is_some_and(|copy| copy.is_wanted)
+        volume.node() == Some(node.id) || volume.copies.get(&node.id).is_some_and(|copy| copy.is_wanted)
     });
     let severity = match node.availability {
         Availability::Drain if stranded.is_none() && (node.is_manager || has_data) => Severity::Warning,

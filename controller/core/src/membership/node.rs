@@ -155,7 +155,7 @@ pub(crate) fn update(
     Ok(vec![Event::NodeUpdated(id)])
 }
 
-/// What was on the node goes with it: nothing will ever be heard of that again.
+/// What was on the node goes with it, except the record that a job has completed there.
 pub(crate) fn remove(state: &mut State, id: NodeId, force: bool) -> Result<Vec<Event>, Refusal> {
     let Some(node) = state.node(&id) else {
         return Err(Refusal::NotFound { object: format!("node {id}") });
@@ -171,8 +171,16 @@ pub(crate) fn remove(state: &mut State, id: NodeId, force: bool) -> Result<Vec<E
         return Err(Refusal::LastCopy { name: node.name.clone(), image });
     }
     state.begin();
-    let tasks: Vec<TaskId> = state.tasks_on_node(&id).map(|task| task.id).collect();
-    tasks.iter().for_each(|task| state.remove_task(task));
+    let mut tasks: Vec<TaskId> = Vec::new();
+    for task in state.tasks_on_node(&id).cloned().collect::<Vec<_>>() {
+        state.remove_task(&task.id);
+        if state.proves_completion(&task) && state.records(crate::generation::LASTING_RECORDS) {
+            state.put_task(crate::Task { node: None, ..crate::Task::clone(&task) });
+        } else {
+            tasks.push(task.id);
+        }
+    }
+
     let containers: Vec<TaskId> = state.containers_on_node(&id).map(|container| container.id).collect();
     containers.iter().for_each(|container| state.remove_container(container));
     state.remove_node(&id);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use container_spec::mount::{Kind, Mount, Storage};
 
 use crate::ids::NodeId;
-use crate::object::{Node, Service, StackState, Volume};
+use crate::object::{DataLocation, Node, Service, StackState};
 use crate::placement::{PlacementError, unavailability};
 use crate::spec::{Constraint, ContainerSpec};
 use crate::state::State;
@@ -96,7 +96,7 @@ fn data_nodes(state: &State, origin: &Service, last_nodes: &BTreeMap<u32, NodeId
 }
 
 /// A volume of the slot that only one node has.
-fn sole_volume(state: &State, origin: &Service, slot: u32) -> Option<Arc<Volume>> {
+fn sole_volume(state: &State, origin: &Service, slot: u32) -> Option<Arc<DataLocation>> {
     volume::pinning(state, origin, &origin.template, slot).into_iter().find(|volume| volume.nodes.len() == 1)
 }
 

@@ -9,8 +9,8 @@ use container_spec::preview::PREVIEW_LABEL;
 use container_spec::task::{SLOT_LABEL, STACK_LABEL};
 
 use crate::command::{Command, VolumeChange};
-use crate::object::Volume;
-use crate::object::cluster_volume::{ClusterVolume, Origin, Pending};
+use crate::object::DataLocation;
+use crate::object::volume::{Origin, Pending, Volume};
 use crate::refusal::Refusal;
 use crate::spec::ServiceSpec;
 use crate::state::State;
@@ -21,9 +21,9 @@ use crate::volume::{self, Source};
 #[derive(Clone, Debug)]
 pub struct VolumeClone {
     /// The other stack's volume.
-    pub source: Arc<ClusterVolume>,
+    pub source: Arc<Volume>,
     /// The record of the new one.
-    pub volume: Volume,
+    pub volume: DataLocation,
     labels: BTreeMap<String, String>,
 }
 
@@ -31,7 +31,7 @@ impl VolumeClone {
     /// The commands that create it.
     #[must_use]
     pub fn commands(&self, at: Timestamp) -> Vec<Command> {
-        let create = self.source.holder.map(|node| VolumeChange::Create {
+        let create = self.source.node().map(|node| VolumeChange::Create {
             name: self.volume.name.clone(),
             node,
             labels: self.labels.clone(),
@@ -91,7 +91,7 @@ impl Cloner<'_> {
                     own.name
                 ));
             } else if let Some(source) = self.source_of(twin, &own)? {
-                let volume = Volume { name: own.name, ..source.placement(self.stack) };
+                let volume = DataLocation { name: own.name, ..source.location(self.stack) };
                 clones.push(VolumeClone { source, volume, labels: own.mount.volume.labels.clone() });
             } else {
                 warnings.push(format!(
@@ -100,8 +100,8 @@ impl Cloner<'_> {
                 ));
             }
         }
-        if let Some(twin) = twin.filter(|_| self.state.slot_volumes(&spec.name, 1).next().is_none()) {
-            for record in self.state.slot_volumes(&twin.name, 1) {
+        if let Some(twin) = twin.filter(|_| self.state.slot_locations(&spec.name, 1).next().is_none()) {
+            for record in self.state.slot_locations(&twin.name, 1) {
                 clones.extend(self.of_anonymous(spec, record)?);
             }
         }
@@ -109,7 +109,7 @@ impl Cloner<'_> {
     }
 
     fn is_new(&self, name: &str) -> bool {
-        self.state.volume(self.stack, name).is_none() && self.state.known_volume(name).is_none()
+        self.state.location(self.stack, name).is_none() && self.state.volume(name).is_none()
     }
 
     /// What the same service mounts at the same target, or else the volume with the same key in the file.
@@ -117,7 +117,7 @@ impl Cloner<'_> {
         &self,
         twin: Option<&ServiceSpec>,
         own: &Source<'_>,
-    ) -> Result<Option<Arc<ClusterVolume>>, Refusal> {
+    ) -> Result<Option<Arc<Volume>>, Refusal> {
         let mut mounted = twin.into_iter().flat_map(|twin| volume::sources(&twin.name, &twin.options, 1));
         let name = match mounted.find(|theirs| theirs.mount.target == own.mount.target) {
             Some(theirs) if theirs.mount.kind != Kind::Volume || theirs.mount.storage() != Storage::Local => {
@@ -126,20 +126,24 @@ impl Cloner<'_> {
             Some(theirs) => theirs.name,
             None => own.name.replacen(self.stack, self.from, 1),
         };
-        self.state.volume(self.from, &name).map_or(Ok(None), |record| self.readable(record))
+        self.state.location(self.from, &name).map_or(Ok(None), |record| self.readable(record))
     }
 
     /// For a volume that an image declares. The node finds the clone by its label.
-    fn of_anonymous(&self, spec: &ServiceSpec, record: &Volume) -> Result<Option<VolumeClone>, Refusal> {
+    fn of_anonymous(
+        &self,
+        spec: &ServiceSpec,
+        record: &DataLocation,
+    ) -> Result<Option<VolumeClone>, Refusal> {
         let Some(source) = self.readable(record)? else { return Ok(None) };
         let target = volume::anonymous_target(self.state, record)
             .filter(|_| !volume::is_covered(self.state, record, &spec.options));
         let suffix = record.name.rsplit('.').next().unwrap_or_default();
         Ok(target.map(|target| VolumeClone {
-            volume: Volume {
+            volume: DataLocation {
                 name: format!("{}.1.{suffix}", spec.name),
                 slot: Some((spec.name.clone(), 1)),
-                ..source.placement(self.stack)
+                ..source.location(self.stack)
             },
             labels: [
                 (PREVIEW_LABEL.to_owned(), "true".to_owned()),
@@ -152,14 +156,14 @@ impl Cloner<'_> {
     }
 
     /// `None`: it has no data that its node could copy.
-    fn readable(&self, record: &Volume) -> Result<Option<Arc<ClusterVolume>>, Refusal> {
-        let known = self.state.known_volume(&record.name).filter(|known| known.is_meant_by(record));
+    fn readable(&self, record: &DataLocation) -> Result<Option<Arc<Volume>>, Refusal> {
+        let known = self.state.volume(&record.name).filter(|known| known.is_meant_by(record));
         let is_up = record.nodes.keys().all(|id| self.state.node(id).is_some_and(|node| node.is_ready()));
         let why = match known {
             _ if record.is_new || record.nodes.len() != 1 => return Ok(None),
-            Some(known) if known.is_elsewhere => return Ok(None),
+            Some(known) if !known.is_on_own_disk() => return Ok(None),
             _ if !is_up => format!("{} is down", record.place()),
-            Some(known) if known.pending.is_none() && known.moving.is_none() => {
+            Some(known) if known.pending().is_none() && known.moving().is_none() => {
                 return Ok(Some(Arc::clone(known)));
             }
             _ => "it is being created, moved or restored".to_owned(),

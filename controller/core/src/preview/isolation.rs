@@ -31,7 +31,7 @@ pub fn violations(state: &State, spec: &ServiceSpec) -> Vec<String> {
     found.extend(spec.schedule.as_ref().map(|_| "a schedule".to_owned()));
     found.extend(spec.options.mounts.iter().filter_map(|mount| of_mount(stack, mount)));
     let is_known =
-        |name: &str| state.known_volume(name).is_some() || state.volumes().any(|record| record.name == name);
+        |name: &str| state.volume(name).is_some() || state.locations().any(|record| record.name == name);
     let volumes =
         all_sources(spec).filter(|source| is_own_name(stack, &source.name) && is_known(&source.name));
     found.extend(volumes.filter_map(|source| foreign(access::Kind::Volume, &source.name)));

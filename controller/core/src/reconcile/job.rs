@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use data_gate::jobs::JobSlot;
+
 use super::scheduled;
 use crate::command::Change;
 use crate::command::plan::Outcome;
@@ -42,8 +44,14 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         let is_stuck = |task: &Task| {
             service.spec.mode.is_global() && task.is_unplaced() && scheduled::is_due(service, now)
         };
+        // A node that was silent may report that its task has completed when the successor is already waiting.
+        let is_needless =
+            |task: &Task| task.state < TaskState::Starting && !may_start(slot, task.spec_version);
         let is_over = |task: &Task| {
-            is_old(task) || view.must_leave(task) || is_one_off && one_off::never_starts(service, task)
+            is_old(task)
+                || is_needless(task)
+                || view.must_leave(task)
+                || is_one_off && one_off::never_starts(service, task)
         };
         for task in slot.wanted().filter(|task| is_over(task)) {
             outcome.changes.push(Change::Desire { task: task.id, desired: Desired::Shutdown });
@@ -83,11 +91,16 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     outcome
 }
 
+fn may_start(slot: &Slot, revision: u64) -> bool {
+    let has_completed =
+        slot.tasks().any(|task| task.spec_version == revision && task.state == TaskState::Complete);
+    data_gate::jobs::start(JobSlot { has_completed }).is_some()
+}
+
 /// What the next task of a slot without one inherits; `None` when there is none to come now.
 fn next(service: &Service, number: u32, slot: &Slot, now: Timestamp, outcome: &mut Outcome) -> Option<Past> {
     let revision = service.spec_version_of(number);
-    let mut own = slot.tasks().filter(|task| task.spec_version == revision);
-    if own.any(|task| task.state == TaskState::Complete) {
+    if !may_start(slot, revision) {
         return None;
     }
     let Some(ended) = slot.ended(revision) else { return Some(Past::default()) };

@@ -1,5 +1,6 @@
 //! Turns tasks into history, and forgets them: those that were to be removed and have stopped, those that never
-//! got anywhere, and history beyond the last few of each slot. The first crash of a series stays among those few.
+//! got anywhere, and history beyond the last few of each slot. The first crash of a series stays among those few, and the task
+//! that has completed a job stays for as long as that must not run again.
 
 use std::sync::Arc;
 
@@ -24,7 +25,7 @@ pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
         for task in slot.tasks() {
             let stopped = task.state.is_finished() || task.node.is_none() || view.state.is_lost(task);
             let removed = task.desired == Desired::Remove && stopped;
-            let never_placed = task.node.is_none() && !task.is_wanted();
+            let never_placed = task.state < TaskState::Assigned && !task.is_wanted();
             if removed || never_placed {
                 outcome.changes.push(Change::Forget { task: task.id });
             } else if task.state.is_finished() {
@@ -40,7 +41,9 @@ pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
         if let Some(first) = first_crash(&finished).filter(|first| *first < surplus && limit > 1) {
             finished.remove(first);
         }
-        outcome.changes.extend(finished[..surplus].iter().map(|task| Change::Forget { task: task.id }));
+        for task in finished[..surplus].iter().filter(|task| !view.state.proves_completion(task)) {
+            outcome.changes.push(Change::Forget { task: task.id });
+        }
     }
     outcome
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::command::Change;
 use crate::command::plan::Outcome;
 use crate::ids::Ids;
-use crate::object::{Desired, StackState, Volume};
+use crate::object::{DataLocation, Desired, StackState};
 use crate::reconcile::View;
 use crate::time::Timestamp;
 use crate::volume::{self, cluster};
@@ -32,11 +32,11 @@ pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
     // A task that has ended is left out: its volume may have been removed, and its record with it.
     let tasks = state.tasks_of_service(&service.id).filter(|task| task.holds_resources());
     let sources = tasks.flat_map(|task| volume::sources_of(task)).filter(volume::Source::can_be_claimed);
-    let names = sources.map(|source| source.name).filter(|name| state.volume(&stack.name, name).is_none());
+    let names = sources.map(|source| source.name).filter(|name| state.location(&stack.name, name).is_none());
     let located = names
         .collect::<BTreeSet<_>>()
         .into_iter()
         .filter_map(|name| volume::locate(state, &stack.name, &name));
-    outcome.changes.extend(located.map(|volume| Change::Claim(Volume::clone(&volume))));
+    outcome.changes.extend(located.map(|volume| Change::Claim(DataLocation::clone(&volume))));
     outcome
 }

@@ -9,7 +9,7 @@ use super::{refusal, say};
 use crate::apply::carry_out;
 use crate::command::Change;
 use crate::ids::NodeId;
-use crate::object::{Desired, Node, Service, Task, Volume};
+use crate::object::{DataLocation, Desired, Node, Service, Task};
 use crate::placement::{self, ability};
 use crate::schedule;
 use crate::spec::ServiceSpec;
@@ -24,7 +24,7 @@ pub(super) fn has_data(state: &State, task: &Task) -> bool {
         || state.service(&task.service).is_some_and(|service| !service.spec.affinity.is_empty())
         || volume::has_local_state(&task.spec)
         || protection::awaits_images(state)
-        || state.slot_volumes(&task.spec.service_name, task.slot).next().is_some()
+        || state.slot_locations(&task.spec.service_name, task.slot).next().is_some()
 }
 
 /// A node for one task, with the claims of its volumes; or why it waits. `state` gets the claims too, for the next task.
@@ -82,7 +82,7 @@ fn choose(
     }
     // A task that starts on the node that its group is leaving would leave its new volumes behind.
     let is_leaving =
-        |record: &Arc<Volume>| state.known_volume(&record.name).filter(|volume| volume.is_finishing());
+        |record: &Arc<DataLocation>| state.volume(&record.name).filter(|volume| volume.is_finishing());
     let stopped = cluster::of_slot(state, &task.spec, task.slot).find(|volume| volume.stops_tasks());
     if let Some(volume) =
         stopped.or_else(|| colocation::volumes(state, &service.spec)?.iter().find_map(is_leaving))
@@ -228,7 +228,7 @@ impl Group<'_> {
         let lacking = |name: &String| {
             ability::Ability::lacking(
                 node,
-                &state.known_volume(name).filter(|volume| volume.holder != Some(node.id))?.options,
+                &state.volume(name).filter(|volume| volume.node() != Some(node.id))?.options,
             )
         };
         if let Some(ability) = self.names.iter().find_map(lacking) {

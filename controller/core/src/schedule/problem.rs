@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::ids::{NodeId, ServiceId};
-use crate::object::{Node, Service, Task, TaskSpec, TaskState, Volume};
+use crate::object::{DataLocation, Node, Service, Task, TaskSpec, TaskState};
 use crate::placement::{self, ability};
 use crate::resources::{GenericResources, Resources, generic};
 use crate::schedule::filter::first_reason;
@@ -196,7 +196,7 @@ pub(crate) struct Need {
     pub(super) preferences: Vec<Subject>,
     pub(super) strategy: Strategy,
     /// What the node must have of its stack's data.
-    pub(super) volumes: Vec<Arc<Volume>>,
+    pub(super) volumes: Vec<Arc<DataLocation>>,
     /// What its volumes need of a node.
     pub(super) abilities: Vec<ability::Ability>,
     /// The node of the services that it is colocated with.

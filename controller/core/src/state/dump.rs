@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{NodeId, ServiceId, TaskId};
 use crate::object::alert::Alerting;
-use crate::object::cluster_volume::ClusterVolume;
 use crate::object::git::Follow;
 use crate::object::preview::Preview;
 use crate::object::protection::Protection;
@@ -18,8 +17,8 @@ use crate::object::sign_on::SignOn;
 use crate::object::source::Followed;
 use crate::object::trust::Trust;
 use crate::object::{
-    AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task, TaskSpec,
-    Token, User, Volume,
+    AttachedContainer, AuditEntry, Cluster, Controller, DataLocation, File, Network, Node, Service, Stack,
+    Task, TaskSpec, Token, User, Volume,
 };
 use crate::state::{Index, State, Table};
 
@@ -78,10 +77,10 @@ pub(super) struct Dump {
     previews: Table<String, Preview>,
     #[serde(skip_serializing_if = "is_unused")]
     follows: Table<String, Follow>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "volumes", skip_serializing_if = "Vec::is_empty")]
+    locations: Vec<Arc<DataLocation>>,
+    #[serde(rename = "cluster_volumes", skip_serializing_if = "Vec::is_empty")]
     volumes: Vec<Arc<Volume>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    cluster_volumes: Vec<Arc<ClusterVolume>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     slot_nodes: Vec<((ServiceId, u32), NodeId)>,
     files: Vec<Arc<File>>,
@@ -129,8 +128,8 @@ impl From<State> for Dump {
             tasks: state.tasks.values().cloned().collect(),
             containers: state.containers.values().cloned().collect(),
             stacks: state.stacks.values().cloned().collect(),
+            locations: state.locations.values().cloned().collect(),
             volumes: state.volumes.values().cloned().collect(),
-            cluster_volumes: state.cluster_volumes.values().cloned().collect(),
             slot_nodes: state.slot_nodes.iter().map(|(slot, node)| (*slot, *node)).collect(),
             files: state.files.values().cloned().collect(),
             users: state.users.values().cloned().collect(),
@@ -181,9 +180,11 @@ impl TryFrom<Dump> for State {
         for stack in dump.stacks {
             state.stacks.insert_mut(stack.name.clone(), stack);
         }
-        dump.volumes.into_iter().for_each(|volume| state.put_volume(volume));
-        for volume in dump.cluster_volumes {
-            state.cluster_volumes.insert_mut(volume.name.clone(), volume);
+        for location in dump.locations {
+            state.put_location(location);
+        }
+        for volume in dump.volumes {
+            state.volumes.insert_mut(volume.name.clone(), volume);
         }
         state.index.cluster_volumes = dump.version;
         for file in dump.files {

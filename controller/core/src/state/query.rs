@@ -258,6 +258,20 @@ impl State {
         task.node.is_some_and(|id| self.node(&id).is_none_or(|node| node.status == NodeStatus::Down))
     }
 
+    /// Whether a task is the cluster's record that a job, or a stack's service that ends, has done its work. Without it the
+    /// work would be done again. A global job has one slot for each node, which goes with that node.
+    #[must_use]
+    pub fn proves_completion(&self, task: &Task) -> bool {
+        let Some(service) = self.service(&task.service) else { return false };
+        let mode = service.spec.mode;
+
+        task.state == crate::TaskState::Complete
+            && (mode.is_job() || task.is_done)
+            && !mode.is_global()
+            && task.desired != crate::Desired::Remove
+            && task.spec_version == service.spec_version_of(task.slot)
+    }
+
     /// The tasks that are still wanted on nodes that are down.
     pub fn wanted_lost_tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.index.down.iter().flat_map(|node| self.tasks_on_node(node)).filter(|task| task.is_wanted())

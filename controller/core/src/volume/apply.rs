@@ -6,41 +6,41 @@ use std::sync::Arc;
 use super::cluster;
 use crate::event::Event;
 use crate::ids::TaskId;
-use crate::object::{Task, TaskState, Volume};
+use crate::object::{DataLocation, Task, TaskState};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::volume;
 
-fn epoch(state: &State, volume: &Volume) -> u64 {
-    state.volume(&volume.stack, &volume.name).map_or(0, |known| known.epoch)
+fn epoch(state: &State, volume: &DataLocation) -> u64 {
+    state.location(&volume.stack, &volume.name).map_or(0, |known| known.epoch)
 }
 
-pub(crate) fn locate(state: &mut State, volumes: &[Volume]) -> Result<Vec<Event>, Refusal> {
+pub(crate) fn locate(state: &mut State, volumes: &[DataLocation]) -> Result<Vec<Event>, Refusal> {
     if let Some(stale) = volumes.iter().find(|volume| epoch(state, volume) + 1 != volume.epoch) {
         let read = stale.epoch.saturating_sub(1);
         return Err(Refusal::Stale { object: stale.title(), have: epoch(state, stale), read });
     }
     state.begin();
     for volume in volumes {
-        state.put_volume(Arc::new(volume.clone()));
+        state.put_location(Arc::new(volume.clone()));
     }
     Ok(volumes.iter().map(|volume| Event::VolumeChanged(volume.name.clone())).collect())
 }
 
 /// A claim never moves a volume.
-pub(crate) fn claim(state: &mut State, volume: &Volume) -> Option<Event> {
+pub(crate) fn claim(state: &mut State, volume: &DataLocation) -> Option<Event> {
     if epoch(state, volume) != 0 {
         return None;
     }
-    state.put_volume(Arc::new(volume.clone()));
+    state.put_location(Arc::new(volume.clone()));
     Some(Event::VolumeChanged(volume.name.clone()))
 }
 
 /// The tasks that had the volume go with its record: it would be derived from them again.
 pub(crate) fn forget(state: &mut State, stack: &str, name: &str) -> Result<Vec<Event>, Refusal> {
-    let Some(known) = state.volume(stack, name).cloned() else {
+    let Some(known) = state.location(stack, name).cloned() else {
         return Err(Refusal::NotFound {
-            object: format!("{} of stack {stack}", crate::object::volume::title(name)),
+            object: format!("{} of stack {stack}", crate::object::location::title(name)),
         });
     };
     let running = volume::tasks_with(state, &known).filter(|task| !task.state.is_finished());
@@ -55,15 +55,15 @@ pub(crate) fn forget(state: &mut State, stack: &str, name: &str) -> Result<Vec<E
     }
     state.begin();
     let events = drop_record(state, &known);
-    if state.known_volume(name).is_some() && !state.volumes().any(|record| record.name == name) {
+    if state.volume(name).is_some() && !state.locations().any(|record| record.name == name) {
         cluster::apply::forget(state, name);
     }
     Ok(events)
 }
 
-pub(super) fn drop_record(state: &mut State, known: &Volume) -> Vec<Event> {
+pub(super) fn drop_record(state: &mut State, known: &DataLocation) -> Vec<Event> {
     let users: Vec<Arc<Task>> = volume::tasks_with(state, known).cloned().collect();
-    state.remove_volume(&known.stack, &known.name);
+    state.remove_location(&known.stack, &known.name);
     let history: Vec<TaskId> = users.iter().map(|task| task.id).collect();
     for task in &users {
         state.slot_nodes.remove_mut(&(task.service, task.slot));
@@ -87,12 +87,12 @@ pub(crate) fn observe(state: &mut State, task: &Task) {
         state.slot_nodes.insert_mut((task.service, task.slot), node.id);
     }
     let Some(stack) = state.stack_of(&task.spec.container).map(|stack| stack.name.clone()) else { return };
-    if is_current && state.slot_volumes(&task.spec.service_name, task.slot).next().is_some() {
+    if is_current && state.slot_locations(&task.spec.service_name, task.slot).next().is_some() {
         // It may no longer mount one of them.
         state.index.cluster_volumes = state.version;
     }
     for name in task.slot_volumes.iter().filter(|_| !is_overtaken) {
-        let volume = Volume {
+        let volume = DataLocation {
             stack: stack.clone(),
             name: name.clone(),
             nodes: [(node.id, node.name.clone())].into(),
@@ -103,14 +103,14 @@ pub(crate) fn observe(state: &mut State, task: &Task) {
         claim(state, &volume);
     }
     for source in volume::sources_of(task) {
-        let Some(known) = state.volume(&stack, &source.name).filter(|known| known.is_new).cloned() else {
+        let Some(known) = state.location(&stack, &source.name).filter(|known| known.is_new).cloned() else {
             continue;
         };
         if task.was_prepared() && known.allows(&node.id) {
-            state.put_volume(Arc::new(Volume { is_new: false, ..Volume::clone(&known) }));
+            state.put_location(Arc::new(DataLocation { is_new: false, ..DataLocation::clone(&known) }));
         } else if volume::tasks_with(state, &known).all(|task| task.state == TaskState::Rejected) {
             // Nothing ever ran with it, so the next task may try another node.
-            state.remove_volume(&stack, &source.name);
+            state.remove_location(&stack, &source.name);
         }
     }
 }

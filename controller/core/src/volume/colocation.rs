@@ -8,7 +8,7 @@ pub mod plan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::object::Volume;
+use crate::object::DataLocation;
 use crate::{
     Availability, Desired, Node, NodeId, Service, ServiceId, ServiceSpec, State, Task, TaskId, TaskSpec,
     TaskState, volume,
@@ -49,7 +49,7 @@ pub(crate) fn affected(state: &State, changed: &BTreeSet<ServiceId>) -> BTreeSet
 
 /// The volumes and paths of a service's group. `None` if no node has them all, as after a restore to several nodes: each service
 /// then stays with its own data.
-pub(crate) fn volumes(state: &State, spec: &ServiceSpec) -> Option<Vec<Arc<Volume>>> {
+pub(crate) fn volumes(state: &State, spec: &ServiceSpec) -> Option<Vec<Arc<DataLocation>>> {
     let mut all = BTreeMap::new();
     for member in members(state, spec) {
         let stack = &state.stack_of(&member.container)?.name;

@@ -9,7 +9,7 @@ use crate::finding::{Report, critical_if, warning};
 use crate::ids::NodeId;
 use crate::object::NodeStatus;
 use crate::object::alert::{Finding, Severity};
-use crate::object::cluster_volume::ClusterVolume;
+use crate::object::volume::Volume;
 
 const WARNING_PERCENT: f64 = 85.0;
 const CRITICAL_PERCENT: f64 = 95.0;
@@ -18,21 +18,23 @@ pub(crate) fn check(report: &mut Report<'_>) {
     let state = report.state;
     let groups = std::cell::LazyCell::new(|| Groups::of(state));
     let is_down = |id: &NodeId| state.node(id).is_some_and(|node| node.status == NodeStatus::Down);
-    for volume in state.known_volumes() {
+    for volume in state.volumes() {
         let name = &volume.name;
         check_failover(report, volume);
         if cluster::is_gone(state, volume) {
             add_lost(report, volume);
             continue;
         }
-        let is_holder_down = volume.holder.as_ref().is_some_and(is_down);
-        if let Some(other) = volume.also_on.and_then(|id| state.node(&id)).filter(|_| is_holder_down) {
+        let is_holder_down = volume.node().as_ref().is_some_and(is_down);
+        if let Some(other) =
+            volume.other_disks.duplicate.and_then(|id| state.node(&id)).filter(|_| is_holder_down)
+        {
             report.add(Finding {
                 summary: format!(
                     "volume {name} waits for node {}, whose disk has joined again as node {}",
-                    volume.holder_name, other.name
+                    volume.node_name, other.name
                 ),
-                command: format!("ctl node rm {}", volume.holder_name),
+                command: format!("ctl node rm {}", volume.node_name),
                 ..warning("volume-lost", "volume", name)
             });
             continue;
@@ -71,48 +73,48 @@ pub(crate) fn check(report: &mut Report<'_>) {
     }
 }
 
-fn add_lost(report: &mut Report<'_>, volume: &ClusterVolume) {
+fn add_lost(report: &mut Report<'_>, volume: &Volume) {
     let state = report.state;
-    if volume.fence.is_some() {
+    if volume.fence().is_some() {
         return;
     }
     let remedy = remedy(state, &volume.name);
     let is_needed = cluster::services_mounting(state, &volume.name).next().is_some();
     report.add(Finding {
         severity: if is_needed { Severity::Critical } else { Severity::Info },
-        summary: format!("{}; {}", crate::volume::loss(&volume.placement("")), remedy.reason),
+        summary: format!("{}; {}", crate::volume::loss(&volume.location("")), remedy.reason),
         command: remedy.command,
         ..warning("volume-lost", "volume", &volume.name)
     });
 }
 
 /// For a volume whose node is down: waiting for it loses nothing, so a failover is only shown.
-fn way_on(report: &Report<'_>, groups: &Groups<'_>, volume: &ClusterVolume) -> Option<String> {
+fn way_on(report: &Report<'_>, groups: &Groups<'_>, volume: &Volume) -> Option<String> {
     let group =
-        groups.find(&volume.holder?, &volume.name).filter(|_| failover::is_lost(report.state, volume))?;
+        groups.find(&volume.node()?, &volume.name).filter(|_| failover::is_lost(report.state, volume))?;
     failover::best(report.state, group, None, report.now).ok()?;
     Some(format!("ctl volume failover --dry-run {}", volume.name))
 }
 
 /// A container that mounts a cluster volume's name on another node creates that node's own, where no copy fits any more.
-fn free_name(report: &Report<'_>, volume: &ClusterVolume) -> Option<String> {
+fn free_name(report: &Report<'_>, volume: &Volume) -> Option<String> {
     let (node, _) = volume.copies.iter().find(|(_, copy)| copy.error == NAME_TAKEN)?;
     let node = &report.state.node(node)?.name;
     Some(format!("ctl volume rename --node {node} {0} {0}.local-{1}", volume.name, volume.epoch))
 }
 
-fn check_failover(report: &mut Report<'_>, volume: &ClusterVolume) {
+fn check_failover(report: &mut Report<'_>, volume: &Volume) {
     let name = &volume.name;
     let finding = |summary: String| Finding {
         summary,
         command: format!("ctl volume inspect {name}"),
         ..warning("failover", "volume", name)
     };
-    if volume.fence.is_some() {
+    if volume.fence().is_some() {
         let seconds = failover::wait(volume).as_secs();
         report.add(finding(format!(
             "volume {name} fails over to a copy within {seconds} s, when the lease of node {} has ended",
-            volume.holder_name
+            volume.node_name
         )));
     } else if let Some(last) = volume.last_failover.as_ref().filter(|last| last.is_automatic) {
         let summary = format!(

@@ -9,7 +9,7 @@ use super::cluster::owner;
 use super::group::all_sources;
 use super::{Source, anonymous_target, covers, is_covered, locate, protection};
 use crate::object::STACK_LABEL;
-use crate::object::volume::title;
+use crate::object::location::{self, title};
 use crate::placement::PlacementError;
 use crate::spec::ServiceSpec;
 use crate::state::State;
@@ -17,7 +17,7 @@ use crate::state::State;
 /// The other stack that sets the options of a volume.
 #[must_use]
 pub fn other_owner<'a>(state: &'a State, stack: &str, name: &str) -> Option<&'a str> {
-    let owner = owner::stack_of(state.known_volume(name)?);
+    let owner = owner::stack_of(state.volume(name)?);
     let mut sources = state.services_of_stack(owner).flat_map(|service| all_sources(&service.spec));
     (owner != stack && sources.any(|source| source.name == name)).then_some(owner)
 }
@@ -101,7 +101,7 @@ pub fn check_sharing(
 /// The anonymous volumes that the first slot of a service mounts, each with its target.
 fn anonymous<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = (&'a String, &'a str)> {
     let mounted =
-        state.slot_volumes(&spec.name, 1).filter(|record| !is_covered(state, record, &spec.options));
+        state.slot_locations(&spec.name, 1).filter(|record| !is_covered(state, record, &spec.options));
     mounted.filter_map(|record| Some((&record.name, anonymous_target(state, record)?)))
 }
 
@@ -130,7 +130,9 @@ pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<Stri
                 mounts().find(|source| source.mount.target == target && source.name == source.mount.source);
             let instead = match successor {
                 Some(next)
-                    if has_data(&next.name) || next.mount.kind != Kind::Volume || name.starts_with('/') =>
+                    if has_data(&next.name)
+                        || next.mount.kind != Kind::Volume
+                        || location::is_host_path(&name) =>
                 {
                     format!(", for {}", title(&next.name))
                 }

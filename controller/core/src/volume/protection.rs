@@ -10,8 +10,8 @@ use container_spec::mount::cluster::Backup;
 
 use super::cluster::group::Groups;
 use super::cluster::{owner, remedy};
-use crate::object::cluster_volume::ClusterVolume;
 use crate::object::protection::{DiskVolume, Recovery};
+use crate::object::volume::Volume;
 use crate::object::{File, Node, STACK_LABEL, StackState};
 use crate::spec::FileKind;
 use crate::state::State;
@@ -60,7 +60,7 @@ pub fn awaits_restore(state: &State, name: &str) -> bool {
 /// The node on which a recovery restores a volume now.
 #[must_use]
 pub fn recovery_node<'a>(state: &'a State, name: &str, now: Timestamp) -> Option<&'a Arc<Node>> {
-    let former = &state.known_volume(name).filter(|_| awaits_restore(state, name))?.holder_name;
+    let former = &state.volume(name).filter(|_| awaits_restore(state, name))?.node_name;
     let is_expected = state.node_by_name(former).is_none_or(|node| !node.is_ready());
     let may_join = state.nodes().any(|node| now.since(node.joined_at) < HOST_TIMEOUT);
     if is_expected && may_join {
@@ -71,24 +71,23 @@ pub fn recovery_node<'a>(state: &'a State, name: &str, now: Timestamp) -> Option
 
 /// A volume's own policy, or else the cluster's.
 #[must_use]
-pub fn backup_of<'a>(state: &'a State, volume: &'a ClusterVolume) -> Option<&'a Backup> {
-    let policy = state
-        .protection
-        .policy
-        .as_ref()
-        .filter(|_| !volume.ownership.opts_out && !volume.is_elsewhere && !is_of_preview(state, volume));
+pub fn backup_of<'a>(state: &'a State, volume: &'a Volume) -> Option<&'a Backup> {
+    let policy =
+        state.protection.policy.as_ref().filter(|_| {
+            !volume.ownership.opts_out && volume.is_on_own_disk() && !is_of_preview(state, volume)
+        });
     volume.options.backup.as_ref().or(policy.map(|policy| &policy.backup))
 }
 
 /// Whether it is deleted with a preview. One that was renamed, or has passed to another stack, is not.
-pub(crate) fn is_of_preview(state: &State, volume: &ClusterVolume) -> bool {
+pub(crate) fn is_of_preview(state: &State, volume: &Volume) -> bool {
     let prefixes = volume.name.match_indices('_').map(|(end, _)| &volume.name[..end]);
     prefixes.filter(|stack| state.preview(stack).is_some()).any(|stack| belongs_to(state, volume, stack))
 }
 
-fn belongs_to(state: &State, volume: &ClusterVolume, stack: &str) -> bool {
+fn belongs_to(state: &State, volume: &Volume, stack: &str) -> bool {
     match owner::stack_of(volume) {
-        "" => state.volume(stack, &volume.name).is_some(),
+        "" => state.location(stack, &volume.name).is_some(),
         owner => owner == stack,
     }
 }
@@ -107,15 +106,15 @@ pub fn secret<'a>(state: &'a State, name: &str) -> Option<(&'a Arc<File>, u64)> 
 }
 
 /// The volumes that a stack mounts or has left behind, except another stack's.
-pub fn of_stack<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Arc<ClusterVolume>> {
-    state.known_volumes().filter(move |volume| belongs_to(state, volume, stack))
+pub fn of_stack<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Arc<Volume>> {
+    state.volumes().filter(move |volume| belongs_to(state, volume, stack))
 }
 
 /// The titles of the volumes and written paths of stacks that have no backups, and have not opted out.
 #[must_use]
 pub fn unprotected(state: &State, stack: Option<&str>) -> BTreeSet<String> {
-    let is_unprotected = |record: &&Arc<crate::Volume>| match state
-        .known_volume(&record.name)
+    let is_unprotected = |record: &&Arc<crate::DataLocation>| match state
+        .volume(&record.name)
         .filter(|volume| volume.is_meant_by(record))
     {
         Some(volume) => {
@@ -130,7 +129,7 @@ pub fn unprotected(state: &State, stack: Option<&str>) -> BTreeSet<String> {
             !record.is_new && sources.any(|source| source.name == record.name && source.mount.writes_data())
         }
     };
-    let records = state.volumes().filter(|record| stack.is_none_or(|stack| record.stack == stack));
+    let records = state.locations().filter(|record| stack.is_none_or(|stack| record.stack == stack));
     records
         .filter(|record| state.preview(&record.stack).is_none())
         .filter(is_unprotected)
@@ -154,7 +153,7 @@ pub fn beyond_stacks(state: &State) -> BTreeSet<String> {
                 state.cluster_volume(&source.name).is_none_or(|known| backup_of(state, known).is_none())
             });
             titles.extend(own.map(|source| {
-                format!("{} of service {}", crate::object::volume::title(&source.name), spec.name)
+                format!("{} of service {}", crate::object::location::title(&source.name), spec.name)
             }));
         }
     }
@@ -194,7 +193,7 @@ pub(crate) fn keep_secret(state: &mut State, removed: Arc<File>) {
     secrets.insert(removed.name.clone(), removed);
     secrets.retain(|name, _| {
         let of_removed = state.protection.removed.values().map(|volume| &volume.options);
-        let options = state.known_volumes().map(|volume| &volume.options).chain(of_removed);
+        let options = state.volumes().map(|volume| &volume.options).chain(of_removed);
         options.flat_map(|options| &options.backup).any(|backup| backup.secret == *name)
     });
     state.protection_mut().secrets = secrets;

@@ -11,9 +11,8 @@ use container_spec::mount::Kind;
 
 use super::{Source, cluster, group, locate, plan, tasks_with, whereabouts};
 use crate::ids::NodeId;
-use crate::object::cluster_volume::ClusterVolume;
-use crate::object::volume::title;
-use crate::object::{Node, Volume};
+use crate::object::location::{self, title};
+use crate::object::{DataLocation, Node, Volume};
 use crate::placement::PlacementError;
 use crate::spec::ServiceSpec;
 use crate::state::State;
@@ -39,7 +38,7 @@ pub type Answers = BTreeMap<NodeId, BTreeMap<String, Found>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
     /// Records to write before the services change.
-    pub records: Vec<Volume>,
+    pub records: Vec<DataLocation>,
     /// Where each volume and path is, or will be, in words.
     pub places: Vec<String>,
     /// What may go wrong all the same.
@@ -166,7 +165,7 @@ impl<'a> Surveyor<'a> {
     fn holders(&self, name: &str) -> impl Iterator<Item = (&'a Node, &'a Found)> {
         let state = self.state;
         // What a node has of a removed volume is on its way to the trash.
-        let removed = state.cluster_volumes.get(name).filter(|volume| volume.holder.is_none());
+        let removed = state.volumes.get(name).filter(|volume| volume.is_removed());
         let is_leaving = move |id: &NodeId| {
             removed.and_then(|volume| volume.copies.get(id)).is_some_and(|copy| copy.handed_over != 0)
         };
@@ -204,23 +203,23 @@ impl<'a> Surveyor<'a> {
     }
 
     fn find(&mut self, name: &str, users: &Users<'_>) -> Result<Outcome, String> {
-        let is_meant = |known: &&Arc<ClusterVolume>| {
-            let is_shared = known.is_plain && self.holders(name).any(|(_, found)| found.is_shared);
-            !is_shared && self.state.volume(self.stack, name).is_none_or(|record| known.is_meant_by(record))
+        let is_meant = |known: &&Arc<Volume>| {
+            let is_shared = !known.is_cluster_wide() && self.holders(name).any(|(_, found)| found.is_shared);
+            !is_shared && self.state.location(self.stack, name).is_none_or(|record| known.is_meant_by(record))
         };
-        if let Some(owned) = self.state.known_volume(name).filter(is_meant) {
+        if let Some(owned) = self.state.volume(name).filter(is_meant) {
             if cluster::is_gone(self.state, owned) {
                 let stranger = self.holders(name).next().map(|(node, _)| format!("; node {0} has other data of that name, to take with: ctl volume adopt --node {0} {name}", node.name));
                 return Err(
-                    whereabouts(self.state, &owned.placement(self.stack)) + &stranger.unwrap_or_default()
+                    whereabouts(self.state, &owned.location(self.stack)) + &stranger.unwrap_or_default()
                 );
             }
-            self.located.insert(name.to_owned(), owned.placement(self.stack).nodes);
+            self.located.insert(name.to_owned(), owned.location(self.stack).nodes);
             return Ok(Outcome::Decided);
         }
         let mut found: BTreeMap<NodeId, String> =
             self.holders(name).map(|(node, _)| (node.id, node.name.clone())).collect();
-        let is_path = name.starts_with('/');
+        let is_path = location::is_host_path(name);
         let is_shared = !found.is_empty() && self.holders(name).all(|(_, found)| found.is_shared);
         let is_written = users.iter().any(|(_, source)| source.mount.writes_data());
         let is_external = users.iter().any(|(_, source)| source.mount.volume.external);
@@ -304,16 +303,16 @@ impl<'a> Surveyor<'a> {
         Ok(())
     }
 
-    fn record(&self, name: &str) -> Option<Volume> {
-        let epoch = self.state.volume(self.stack, name).map_or(1, |known| known.epoch + 1);
+    fn record(&self, name: &str) -> Option<DataLocation> {
+        let epoch = self.state.location(self.stack, name).map_or(1, |known| known.epoch + 1);
         let nodes = self.located.get(name)?.clone();
-        Some(Volume {
+        Some(DataLocation {
             stack: self.stack.to_owned(),
             name: name.to_owned(),
             nodes,
             epoch,
             is_new: self.new_paths.contains(name),
-            ..Volume::default()
+            ..DataLocation::default()
         })
     }
 
@@ -334,7 +333,7 @@ impl<'a> Surveyor<'a> {
             let owner = plan::other_owner(self.state, self.stack, &name)
                 .map(|owner| format!("; it belongs to stack {owner}, which sets its options"));
             survey.places.push(self.place(&name) + &owner.unwrap_or_default());
-            let known = self.state.volume(self.stack, &name);
+            let known = self.state.location(self.stack, &name);
             survey
                 .records
                 .extend(self.record(&name).filter(|new| known.is_none_or(|known| known.nodes != new.nodes)));
@@ -342,7 +341,7 @@ impl<'a> Surveyor<'a> {
         let is_mounted = |(service, _): &(String, u32)| self.specs.iter().any(|spec| spec.name == *service);
         let anonymous = self
             .state
-            .volumes()
+            .locations()
             .filter(|volume| volume.stack == self.stack && volume.slot.as_ref().is_some_and(is_mounted));
         survey.places.extend(anonymous.map(|volume| whereabouts(self.state, volume)));
         self.warnings.dedup();

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::mount::Kind;
 
-use crate::{ids::NodeId, object::Volume, state::State};
+use crate::{ids::NodeId, object::DataLocation, state::State};
 
 /// The services of a stack that would miss a volume.
 #[must_use]
-pub fn of_record(state: &State, record: &Volume) -> Vec<String> {
+pub fn of_record(state: &State, record: &DataLocation) -> Vec<String> {
     let Some((name, slot)) = &record.slot else { return super::services_with(state, record) };
     let mounts_it = state.service_by_name(name).is_some_and(|service| {
         let tasks = state
@@ -31,7 +31,7 @@ pub fn of_record(state: &State, record: &Volume) -> Vec<String> {
 #[must_use]
 pub fn on_node(state: &State, node: &NodeId) -> BTreeMap<String, BTreeSet<String>> {
     let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for record in state.volumes().filter(|record| record.allows(node) && !record.name.starts_with('/')) {
+    for record in state.locations().filter(|record| record.allows(node) && !record.is_host_path()) {
         users.entry(record.name.clone()).or_default().extend(of_record(state, record));
     }
     // Where each node has its own volume of a name, a slot returns to the one that it had.
@@ -40,7 +40,7 @@ pub fn on_node(state: &State, node: &NodeId) -> BTreeMap<String, BTreeSet<String
         let spec = &service.spec;
         let is_own = |source: &super::Source<'_>| {
             source.mount.kind == Kind::Volume
-                && (source.mount.volume.per_node || state.known_volume(&source.name).is_none())
+                && (source.mount.volume.per_node || state.volume(&source.name).is_none())
         };
         for source in super::sources(&spec.name, &spec.options, slot).filter(is_own) {
             users.entry(source.name).or_default().insert(spec.name.clone());

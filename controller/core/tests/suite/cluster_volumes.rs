@@ -5,8 +5,8 @@ use controller_core::command::protection::{Inventory, ProtectionChange};
 use controller_core::command::{Replacement, VolumeChange, VolumeNews, VolumeReport};
 use controller_core::finding::Observed;
 use controller_core::health::findings;
-use controller_core::object::cluster_volume::{MoveLimits, Pending};
 use controller_core::object::protection::{DiskVolume, Trash};
+use controller_core::object::volume::{MoveLimits, Pending};
 use controller_core::volume::cluster::remedy::remedy;
 use controller_core::{Command, GENERATION, NodeDescription};
 
@@ -65,7 +65,7 @@ fn report(cluster: &mut Cluster, node: &str, news: VolumeNews) {
 fn a_move_is_given_up_even_in_its_last_step_rather_than_part_the_volumes_of_a_task() {
     let mut cluster = with_volume("volume-opt=copies=0");
     let db = |cluster: &Cluster| cluster.state.cluster_volume("db").unwrap().clone();
-    let revision = db(&cluster).revision;
+    let revision = db(&cluster).revision.current;
     report(&mut cluster, "n2", VolumeNews::Held { revision });
     let from = cluster.node("n2").id;
     let description = cluster.node("n2").description.clone();
@@ -103,7 +103,9 @@ fn advice(on_disk: u64, set_aside: u64, in_trash: u64) -> String {
     let [n1, n2, n3] = ["n1", "n2", "n3"].map(|name| cluster.node(name).id);
     let id = cluster.state.cluster_volume("db").unwrap().id;
     let data = |epoch| DiskVolume { name: "db".into(), id, epoch, is_live: true, ..DiskVolume::default() };
-    let restore = Replacement { node: n2, from: "staged".into(), volume: data(0), replaces: 1 };
+    #[expect(clippy::disallowed_methods, reason = "the test is the user")]
+    let permitted = data_gate::Permit::for_command(data_gate::Command::Replace).into();
+    let restore = Replacement { node: n2, from: "staged".into(), volume: data(0), replaces: 1, permitted };
     change(&mut cluster, VolumeChange::Replace(vec![restore]));
 
     let inventory = Inventory { volumes: vec![data(on_disk)], tasks: Vec::new() };

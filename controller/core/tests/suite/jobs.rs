@@ -1,10 +1,12 @@
-//! A scheduled job runs when it is due and only then, whole, and never beside itself.
+//! A scheduled job runs when it is due and only then, whole, and never beside itself. No job runs again once it has
+//! completed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use controller_core::command::protection::ProtectionChange;
 use controller_core::spec::Schedule;
-use controller_core::{Availability, Change, Command, Mode, ServiceSpec, TaskState};
+use controller_core::{Availability, Change, Command, Mode, ServiceSpec, TaskState, Timestamp};
 use proptest::prelude::*;
 
 use crate::agent::Behaviour;
@@ -37,6 +39,75 @@ fn created(cluster: &Cluster) -> usize {
         .iter()
         .flat_map(|command| if let Command::Plan(plan) = command { &plan.changes[..] } else { &[] });
     changes.filter(|change| matches!(change, Change::Create { .. })).count()
+}
+
+/// Two nodes, and a job without a schedule that has completed on one of them.
+fn completed() -> Cluster {
+    let mut cluster = Cluster::new(2);
+    cluster.images.insert("good".into(), Behaviour::Finish);
+    cluster.create(ServiceSpec { mode: Mode::ReplicatedJob, ..spec("job", 1, 0) });
+    run(&mut cluster, 10);
+    assert_eq!(created(&cluster), 1);
+    cluster
+}
+
+fn is_converged(cluster: &Cluster) -> bool {
+    let verdict =
+        controller_core::convergence(&cluster.state, cluster.service("job"), Timestamp(0), cluster.now);
+    verdict == controller_core::Convergence::Converged
+}
+
+#[test]
+fn a_completed_job_stays_complete_when_its_node_is_removed_until_it_is_changed() {
+    let mut cluster = completed();
+    let id = cluster.state.tasks().next().unwrap().node.unwrap();
+    cluster.must(&Command::RemoveNode { id, force: true, at: cluster.now });
+    cluster.agents.remove(&id);
+    run(&mut cluster, 10);
+    assert_eq!(created(&cluster), 1);
+    assert!(is_converged(&cluster) && found(&cluster).is_empty(), "{:?}", found(&cluster));
+
+    cluster.update("job", |spec| spec.force += 1);
+    run(&mut cluster, 10);
+    assert_eq!(created(&cluster), 2);
+
+    cluster.remove("job");
+    run(&mut cluster, 10);
+    assert_eq!(cluster.state.tasks().count(), 0);
+}
+
+#[test]
+fn a_completed_job_does_not_run_again_after_a_recovery_on_new_hosts() {
+    let mut cluster = completed();
+    let change = Box::new(ProtectionChange::RestoredOnNewHosts { is_latest: true });
+    cluster.must(&Command::ChangeProtection { change, at: cluster.now });
+    cluster.agents.clear();
+
+    cluster.join("n1", NODE);
+    run(&mut cluster, 10);
+    assert_eq!(created(&cluster), 1);
+    assert!(is_converged(&cluster));
+}
+
+#[test]
+fn a_job_that_completed_on_a_silent_node_is_not_started_again_when_that_returns() {
+    let mut cluster = Cluster::new(1);
+    cluster.create(ServiceSpec { mode: Mode::ReplicatedJob, ..spec("job", 1, 0) });
+    run(&mut cluster, 5);
+    let first = cluster.state.tasks().next().unwrap().clone();
+    cluster.connect("n1", false);
+    run(&mut cluster, 120);
+
+    let statuses = vec![crate::agent::status(first.id, TaskState::Complete)];
+    let reports = vec![controller_core::NodeReport { node: first.node.unwrap(), statuses }];
+    cluster.must(&Command::ReportTasks { reports, at: cluster.now });
+    cluster.connect("n1", true);
+    run(&mut cluster, 10);
+
+    let started: Vec<_> =
+        cluster.state.tasks().filter(|task| task.was_prepared()).map(|task| task.id).collect();
+    assert_eq!(started, [first.id]);
+    assert!(is_converged(&cluster));
 }
 
 #[test]

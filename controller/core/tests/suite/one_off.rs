@@ -6,7 +6,7 @@ use std::time::Duration;
 use container_spec::task;
 use controller_core::assign::assignments;
 use controller_core::command::{VolumeChange, VolumeNews, VolumeReport};
-use controller_core::object::cluster_volume::MoveLimits;
+use controller_core::object::volume::MoveLimits;
 use controller_core::one_off::{self, Overrides};
 use controller_core::rollout::{self, Next};
 use controller_core::volume::cluster::group::Groups;
@@ -143,7 +143,7 @@ fn precopy(cluster: &mut Cluster, name: &str) {
     let start = moves::start(&cluster.state, &group, &target, MoveLimits::default()).unwrap();
     cluster.must(&Command::ChangeVolume { change: Box::new(start), at: cluster.now });
     let volume = cluster.state.cluster_volume(name).unwrap();
-    let news = VolumeNews::Precopied { attempt: volume.moving.as_ref().unwrap().attempt };
+    let news = VolumeNews::Precopied { attempt: volume.moving().unwrap().attempt };
     let report =
         VolumeReport { name: name.into(), id: volume.id, epoch: volume.epoch, news, error: String::new() };
     let change = Box::new(VolumeChange::Report { node: target.id, reports: vec![report] });
@@ -198,7 +198,7 @@ fn a_drain_stops_a_job_and_moves_its_volume() {
         at: cluster.now,
     });
     cluster.settle();
-    assert!(cluster.state.cluster_volume("db").is_some_and(|volume| volume.moving.is_some()));
+    assert!(cluster.state.cluster_volume("db").is_some_and(|volume| volume.moving().is_some()));
     assert!(!task(&cluster, &job).is_wanted());
 }
 

@@ -9,8 +9,8 @@ use container_spec::task::TaskOptions;
 use controller_core::explain::explain;
 use controller_core::network::fabric::fabric;
 use controller_core::{
-    Availability, Command, DISK_FULL, Desired, GENERATION, NodeDescription, Order, Refusal, Release,
-    STACK_LABEL, ServiceSpec, StackStep, Task, TaskState, UpdateState, Volume, generation,
+    Availability, Command, DISK_FULL, DataLocation, Desired, GENERATION, NodeDescription, Order, Refusal,
+    Release, STACK_LABEL, ServiceSpec, StackStep, Task, TaskState, UpdateState, generation,
 };
 
 use crate::agent::Behaviour;
@@ -162,7 +162,7 @@ fn volumes_of_each_node_and_of_each_slot_let_replicas_spread() {
     for name in ["a", "b", "c"] {
         assert_eq!(BTreeSet::from_iter(nodes(&cluster, name)).len(), 3, "{name}");
     }
-    assert_eq!(cluster.state.volumes().map(|volume| &volume.name).collect::<Vec<_>>(), ["c1", "c2", "c3"]);
+    assert_eq!(cluster.state.locations().map(|volume| &volume.name).collect::<Vec<_>>(), ["c1", "c2", "c3"]);
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn a_drain_moves_a_volume_that_no_task_has_created() {
     let [from, to] = ["n1", "n2"].map(|name| cluster.join_with(name, description.clone()));
     manage(&mut cluster);
     set(&mut cluster, "n1", Availability::Drain);
-    let record = Volume {
+    let record = DataLocation {
         stack: "app".into(),
         name: "db".into(),
         nodes: [(from, "n1".into())].into(),
@@ -303,7 +303,7 @@ fn a_drain_moves_a_volume_that_no_task_has_created() {
     cluster.must(&Command::LocateVolumes { volumes: vec![record] });
     cluster.create(mounting("db", 1, &["src=db,dst=/d"]));
     cluster.run(Duration::from_secs(1));
-    assert_eq!(cluster.state.cluster_volume("db").unwrap().moving.as_ref().unwrap().to, to);
+    assert_eq!(cluster.state.cluster_volume("db").unwrap().moving().unwrap().to, to);
 }
 
 #[test]
@@ -331,7 +331,7 @@ fn a_slot_outside_of_stacks_returns_to_its_node_while_that_takes_it() {
     cluster.update("db", |spec| spec.container.image = "good:2".into());
     cluster.settle();
     (0..3).for_each(|_| crash(&mut cluster, "db"));
-    assert_eq!((nodes(&cluster, "db"), cluster.state.volumes().count()), (home.clone(), 0));
+    assert_eq!((nodes(&cluster, "db"), cluster.state.locations().count()), (home.clone(), 0));
     set(&mut cluster, &home[0], Availability::Drain);
     assert!(cluster.running("db") == 1 && nodes(&cluster, "db") != home);
 }
@@ -361,12 +361,13 @@ fn volumes_that_are_older_than_their_records_stay_where_they_are() {
     manage(&mut cluster);
     cluster.update("db", |spec| spec.force += 1);
     cluster.settle();
-    assert_eq!(cluster.state.volumes().count(), 0, "older controllers would not understand");
+    assert_eq!(cluster.state.locations().count(), 0, "older controllers would not understand");
     let tasks = [wanted(&cluster, "web"), wanted(&cluster, "db")];
 
     describe(&mut cluster, 6);
     assert_eq!([wanted(&cluster, "web"), wanted(&cluster, "db")], tasks);
-    let place = |name| cluster.state.volume("app", name).unwrap().nodes.values().cloned().collect::<Vec<_>>();
+    let place =
+        |name| cluster.state.location("app", name).unwrap().nodes.values().cloned().collect::<Vec<_>>();
     assert_eq!((place("cache"), place("db")), (Vec::new(), nodes(&cluster, "db")));
 }
 

@@ -7,7 +7,7 @@ use controller_base::clock::clock;
 use controller_ca::Ca;
 use controller_ca::backup::{self, Saved};
 use controller_core::command::protection::ProtectionChange;
-use controller_core::object::cluster_volume::ClusterVolume;
+use controller_core::object::volume::Volume;
 use controller_core::volume::protection;
 use controller_core::{Command, apply};
 use controller_volumes::protection::{IMAGES_REPOSITORY, STATE_REPOSITORY, seal, secret};
@@ -147,7 +147,7 @@ impl Source {
         ));
         let last = state.protection().last_backup.clone().unwrap_or_default();
         let images = last.images.iter().map(|id| ("images".to_owned(), self.read_images(id)));
-        let covered = state.known_volumes().filter(|volume| protection::backup_of(state, volume).is_some());
+        let covered = state.volumes().filter(|volume| protection::backup_of(state, volume).is_some());
         let volumes = covered.map(|volume| (format!("volume {}", volume.name), self.read_volume(volume)));
         let recorded =
             (!last.error.is_empty()).then(|| ("when it was made".to_owned(), Err(last.error.clone())));
@@ -190,11 +190,11 @@ impl Source {
             .map(|_| id.to_owned())
     }
 
-    fn read_volume(&self, volume: &ClusterVolume) -> Result<String, String> {
+    fn read_volume(&self, volume: &Volume) -> Result<String, String> {
         let backup = protection::backup_of(&self.saved.state, volume).ok_or("it has no backups")?;
         let repository = self.repository(backup.repository(&volume.name), &backup.secret)?;
         let owner = format!("roadstead-{}", volume.id);
-        let named = volume.last_backup.as_ref().filter(|_| !self.is_latest);
+        let named = volume.backups.last.as_ref().filter(|_| !self.is_latest);
         let is_meant = |snapshot: &Snapshot| {
             snapshot.hostname == owner && named.is_none_or(|named| named.id == snapshot.short_id)
         };

@@ -48,7 +48,7 @@ impl Sample {
         let is_own = |name: &str| {
             (1..=MAX_VOLUME_NAME_BYTES).contains(&name.len())
                 && name.bytes().all(|byte| byte.is_ascii_graphic())
-                && state.cluster_volume(name).is_none_or(|volume| volume.holder == Some(node.id))
+                && state.cluster_volume(name).is_none_or(|volume| volume.node() == Some(node.id))
         };
         // Sorted, so that the same ones are beyond the limit each time.
         let volumes: BTreeMap<_, _> = wire.volumes.into_iter().filter(|(name, _)| is_own(name)).collect();

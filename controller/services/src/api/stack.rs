@@ -107,7 +107,7 @@ impl Stacks for StacksApi {
     ) -> Reply<v1::ListStackVolumesResponse> {
         let state = self.context.store.state();
         let volumes = match request.get_ref().drain.as_str() {
-            "" => state.volumes().map(|volume| convert::stack_volume(&state, volume)).collect(),
+            "" => state.locations().map(|volume| convert::stack_volume(&state, volume)).collect(),
             node => cluster_volume::drain_forecast(&state, node)?,
         };
         Ok(Response::new(v1::ListStackVolumesResponse { volumes }))

@@ -14,11 +14,12 @@ use controller_api::find::node as find_node;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_core::command::VolumeChange;
-use controller_core::object::cluster_volume::{ClusterVolume, MoveLimits};
+use controller_core::object::volume::{MoveLimits, Volume};
 use controller_core::volume::cluster::group::{Group, Groups};
 use controller_core::volume::cluster::{self, failover, moves};
 use controller_core::volume::protection;
 use controller_core::{Command, NodeId, State, try_apply};
+use data_gate::Permit;
 use proto::v1::cluster_volumes_server::ClusterVolumes;
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
@@ -35,9 +36,9 @@ impl ClusterVolumes for Context {
         let state = self.store.state();
         let groups = Groups::of(&state);
         let all = state
-            .known_volumes()
-            .chain(state.removed_cluster_volumes())
-            .filter(|volume| request.get_ref().with_plain || !volume.is_plain);
+            .volumes()
+            .chain(state.removed_volumes())
+            .filter(|volume| request.get_ref().with_plain || volume.is_cluster_wide());
         let volumes = all.map(|volume| crate::convert::shown(&state, &groups, volume, clock())).collect();
         Ok(Response::new(v1::ListClusterVolumesResponse { volumes }))
     }
@@ -81,7 +82,7 @@ impl ClusterVolumes for Context {
     ) -> Reply<v1::CancelVolumeMoveResponse> {
         let caller = Caller::of(request.extensions())?;
         let name = request.into_inner().name;
-        let attempt = find(&self.store.state(), &name)?.moving.as_ref().map_or(0, |moving| moving.attempt);
+        let attempt = find(&self.store.state(), &name)?.moving().map_or(0, |moving| moving.attempt);
         self.change(
             &caller,
             VolumeChange::AbortMove { name, attempt, reason: "it was cancelled".to_owned() },
@@ -98,7 +99,7 @@ impl ClusterVolumes for Context {
         let request = request.into_inner();
         let name = &request.name;
         let state = self.store.state();
-        let from = find(&state, name)?.holder_name.clone();
+        let from = find(&state, name)?.node_name.clone();
         let group = group_of(&state, name)?;
         let to = (!request.to.is_empty()).then(|| find_node(&state, &request.to)).transpose()?;
         let best = failover::best(&state, &group, to.map(|node| node.id), clock());
@@ -125,8 +126,8 @@ impl ClusterVolumes for Context {
         let v1::ResizeClusterVolumeRequest { name, size_bytes } = request.into_inner();
         let state = self.store.state();
         let volume = find(&state, &name)?;
-        let holder = volume.holder.and_then(|holder| state.node(&holder));
-        let holder = holder.ok_or_else(|| ApiError::not_found("node", &volume.holder_name))?;
+        let holder = volume.node().and_then(|holder| state.node(&holder));
+        let holder = holder.ok_or_else(|| ApiError::not_found("node", &volume.node_name))?;
         if size_bytes > MAX_SIZE {
             return Err(Status::invalid_argument("size_bytes: the maximum is 1024t"));
         }
@@ -153,8 +154,16 @@ impl ClusterVolumes for Context {
     ) -> Reply<v1::RemoveClusterVolumeResponse> {
         let caller = Caller::of(request.extensions())?;
         let v1::RemoveClusterVolumeRequest { name, now } = request.into_inner();
-        self.change(&caller, if now { VolumeChange::Purge { name } } else { VolumeChange::Remove { name } })
-            .await?;
+        let command = if now { data_gate::Command::Purge } else { data_gate::Command::Remove };
+        #[expect(clippy::disallowed_methods, reason = "the request RemoveClusterVolume")]
+        let permitted = Permit::for_command(command).into();
+
+        let change = if now {
+            VolumeChange::Purge { name, permitted }
+        } else {
+            VolumeChange::Remove { name, permitted }
+        };
+        self.change(&caller, change).await?;
         Ok(Response::new(v1::RemoveClusterVolumeResponse {}))
     }
 }
@@ -184,8 +193,8 @@ impl Context {
     }
 }
 
-fn find<'a>(state: &'a State, name: &str) -> Result<&'a Arc<ClusterVolume>, ApiError> {
-    state.known_volume(name).ok_or_else(|| ApiError::not_found("cluster volume", name))
+fn find<'a>(state: &'a State, name: &str) -> Result<&'a Arc<Volume>, ApiError> {
+    state.volume(name).ok_or_else(|| ApiError::not_found("cluster volume", name))
 }
 
 fn node_name(state: &State, id: &NodeId) -> String {
@@ -214,7 +223,7 @@ pub fn drain_forecast(state: &State, node: &str) -> Result<Vec<v1::StackVolume>,
         volumes.extend(group.names.iter().map(|name| v1::StackVolume {
             name: name.clone(),
             nodes: vec![node.name.clone()],
-            services: match state.volumes().find(|record| record.name == *name && record.allows(&node.id)) {
+            services: match state.locations().find(|record| record.name == *name && record.allows(&node.id)) {
                 Some(record) => controller_core::volume::services_with(state, record),
                 None => cluster::services_with(state, name),
             },

@@ -160,7 +160,7 @@ pub fn overrides_start_first(state: &State, spec: &ServiceSpec, is_of_stack: boo
         mount.writes_data() && (is_of_stack || is_named_volume) && !mount.source.contains(".Task.ID")
     };
     let has_data =
-        spec.options.mounts.iter().any(counts) || state.slot_volumes(&spec.name, 1).next().is_some();
+        spec.options.mounts.iter().any(counts) || state.slot_locations(&spec.name, 1).next().is_some();
     spec.update.order == Order::StartFirst && !spec.options.allow_overlap && !spec.mode.is_job() && has_data
 }
 

@@ -109,7 +109,7 @@ fn missing_rule(state: &State, user: &User, volume: &v1::Volume) -> Option<Strin
     let label = volume
         .labels
         .get(STACK_LABEL)
-        .filter(|_| user.stacks.is_some() && state.known_volume(&volume.name).is_none());
+        .filter(|_| user.stacks.is_some() && state.volume(&volume.name).is_none());
     let labelled = label.map(|stack| Object { kind: Kind::Volume, name: &volume.name, stack });
     labelled.filter(|object| !may(user, Action::Use, object)).map(|object| object.rule()).or(of_host)
 }

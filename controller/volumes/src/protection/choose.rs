@@ -1,6 +1,6 @@
 //! Which backups a restore takes.
 
-use controller_core::object::cluster_volume::ClusterVolume;
+use controller_core::object::volume::Volume;
 use proto::v1::Snapshot;
 
 /// `2027-01-01T03:00:00Z`.
@@ -16,7 +16,7 @@ fn title(backup: &Snapshot) -> String {
 /// The backups that may be meant, oldest first, and at least one. `id` names one; `until_ms` is 0 for the latest.
 pub(crate) fn candidates(
     mut all: Vec<Snapshot>,
-    volume: Option<&ClusterVolume>,
+    volume: Option<&Volume>,
     id: &str,
     until_ms: u64,
 ) -> Result<Vec<Snapshot>, String> {
@@ -29,7 +29,7 @@ pub(crate) fn candidates(
             .map(|backup| vec![backup])
             .ok_or_else(|| format!("has no backup {id:.64}; its newest is {}", title(&newest)));
     }
-    let last = volume.and_then(|volume| volume.last_backup.as_ref()).filter(|_| until_ms == 0);
+    let last = volume.and_then(|volume| volume.backups.last.as_ref()).filter(|_| until_ms == 0);
     if let Some(last) = last
         .filter(|last| last.at.0 > newest.created_at_ms && !all.iter().any(|backup| backup.name == last.id))
     {
@@ -77,7 +77,8 @@ mod tests {
         let all = vec![backup(1, 10), backup(2, 20)];
         assert!(candidates(all.clone(), None, "", 0).unwrap_err().contains("several volumes"));
         assert_eq!(candidates(all.clone(), None, "", 15).unwrap(), all[..1]);
-        let first = ClusterVolume { id: 1, ..ClusterVolume::default() };
+        let mut first = Volume::default();
+        first.id = 1;
         assert_eq!(candidates(all.clone(), Some(&first), "", 0).unwrap(), all[..1]);
         let restored = Snapshot { is_restored: true, ..backup(2, 20) };
         assert_eq!(candidates(vec![backup(1, 10), restored.clone()], None, "", 0).unwrap(), [restored]);

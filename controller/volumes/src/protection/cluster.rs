@@ -68,13 +68,12 @@ pub(super) async fn back_up_if_due(context: &Context) {
 /// The volumes of such a backup, in sets that are of one instant. One with its own policy joins only for its first backup.
 pub(crate) fn sets(state: &State) -> Vec<Vec<String>> {
     let mut sets: BTreeMap<(&str, &str), Vec<String>> = BTreeMap::new();
-    for volume in state
-        .known_volumes()
-        .filter(|volume| protection::backup_of(state, volume).is_some() && !volume.is_new())
+    for volume in
+        state.volumes().filter(|volume| protection::backup_of(state, volume).is_some() && !volume.is_new())
     {
         let is_abandoned =
             cluster::is_gone(state, volume) && cluster::services_with(state, &volume.name).is_empty();
-        if !is_abandoned && (volume.options.backup.is_none() || volume.last_backup.is_none()) {
+        if !is_abandoned && (volume.options.backup.is_none() || volume.backups.last.is_none()) {
             let stack = owner::stack_of(volume);
             sets.entry((stack, if stack.is_empty() { &volume.name } else { "" }))
                 .or_default()
@@ -124,7 +123,7 @@ async fn save_volumes(context: &Context, errors: &mut Vec<String>) -> Vec<v1::Vo
     let mut sets = sets(&context.store.state());
     while let Some(mut names) = sets.pop() {
         let state = context.store.state();
-        names.retain(|name| state.known_volume(name).is_some());
+        names.retain(|name| state.volume(name).is_some());
         match together::back_up(context, &state, &names).await {
             Ok(made) => backups.extend(made),
             // One volume must not keep the others from their backups.

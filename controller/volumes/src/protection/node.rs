@@ -63,7 +63,7 @@ pub(crate) async fn with_image(
 
 /// The node that has a volume if that is up, or else [`any`].
 pub(crate) fn near<'a>(state: &'a State, volume: &str) -> Result<&'a Node, ApiError> {
-    let holder = state.known_volume(volume).and_then(|volume| state.node(&volume.holder?));
+    let holder = state.volume(volume).and_then(|volume| state.node(&volume.node()?));
     holder.filter(|node| node.is_ready()).map_or_else(|| any(state), |node| Ok(node))
 }
 

@@ -20,11 +20,11 @@ pub(crate) fn complete(state: &State, origin: &mut v1::VolumeOrigin) -> Result<(
         return Err(ApiError::not_found("volume", name));
     }
     if origin.repository.is_empty() {
-        let known = state.known_volume(name).and_then(|volume| protection::backup_of(state, volume));
+        let known = state.volume(name).and_then(|volume| protection::backup_of(state, volume));
         let removed =
             state.protection().removed.get(name).and_then(|removed| removed.options.backup.as_ref());
         let backup = known.or(removed).or(state.protection().policy.as_ref().map(|policy| &policy.backup));
-        let backup = backup.ok_or_else(|| match state.known_volume(name) {
+        let backup = backup.ok_or_else(|| match state.volume(name) {
             Some(_) => refused(format!("volume {name} has no backups that the cluster knows of; see --from")),
             None => ApiError::not_found("volume", name),
         })?;
@@ -58,7 +58,7 @@ pub(crate) async fn candidates(
     }
     complete(state, origin)?;
     let all = list(context, state, node, origin).await?;
-    let volume = state.known_volume(&origin.volume).map(AsRef::as_ref);
+    let volume = state.volume(&origin.volume).map(AsRef::as_ref);
     let is_own = |volume: &&_| {
         protection::backup_of(state, volume)
             .is_none_or(|own| own.repository(&origin.volume) == origin.repository)
@@ -71,13 +71,20 @@ pub(crate) async fn candidates(
 
 /// The change that replaces a volume with data prepared on this node.
 pub(crate) fn replacement(state: &State, node: &Node, name: &str, from: String) -> Replacement {
-    let known = state.known_volume(name);
+    let known = state.volume(name);
     let volume = DiskVolume {
         name: name.to_owned(),
         size: known.and_then(|known| known.options.size),
         ..DiskVolume::default()
     };
-    Replacement { node: node.id, from, volume, replaces: known.map_or(0, |known| known.epoch) }
+    let replaces = known.map_or(0, |known| known.epoch);
+
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the requests RestoreBackup and ReplaceVolume, and `controller restore`"
+    )]
+    let permit = data_gate::Permit::for_command(data_gate::Command::Replace);
+    Replacement { node: node.id, from, volume, replaces, permitted: permit.into() }
 }
 
 /// Has a node fetch one backup or snapshot.

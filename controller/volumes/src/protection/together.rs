@@ -37,7 +37,7 @@ pub(crate) async fn back_up(
 ) -> Result<Vec<v1::VolumeBackup>, ApiError> {
     let mut by_node: BTreeMap<NodeId, (&Node, Vec<String>)> = BTreeMap::new();
     for name in names {
-        let holder = state.known_volume(name).and_then(|volume| state.node(&volume.holder?));
+        let holder = state.volume(name).and_then(|volume| state.node(&volume.node()?));
         let holder = holder.ok_or_else(|| refused(format!("no node has volume {name}; see `ctl status`")))?;
         by_node.entry(holder.id).or_insert((holder, Vec::new())).1.push(name.clone());
     }

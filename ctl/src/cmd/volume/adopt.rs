@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use proto::v1::AdoptVolumeRequest;
+use proto::v1::{AdoptPathRequest, AdoptVolumeRequest};
 
 use super::cluster;
 use crate::error::CommandError;
@@ -12,7 +12,7 @@ use crate::output;
 /// Make a node's volume a cluster volume
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name of the volume on the node that --node names
+    /// Name of the volume on the node that --node names, or a host path whose disk is gone for good
     name: String,
     /// Set an option of the driver cluster, such as size=20g or copies=2 (on other nodes, so three have the data)
     #[arg(long, value_name = "OPTION", value_parser = super::pair)]
@@ -22,6 +22,16 @@ pub struct Args {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let node =
         global.node.clone().ok_or_else(|| super::usage("name the node that has the volume with --node"))?;
+
+    if args.name.starts_with('/') {
+        if !args.opt.is_empty() {
+            return Err(super::usage("a host path has no options; leave out --opt"));
+        }
+        cluster::data(global, &node).await?.adopt_path(AdoptPathRequest { path: args.name.clone() }).await?;
+        output::line(&args.name);
+        return Ok(ExitCode::SUCCESS);
+    }
+
     let mut client = cluster::client(global).await?;
     client
         .adopt_volume(AdoptVolumeRequest {

@@ -13,6 +13,7 @@ pub(super) enum Fault {
     AgentKilled(usize),
     PortsClosed(usize),
     AddressChanged(usize),
+    WrongClock(usize),
 }
 
 impl Drill<'_, '_> {
@@ -107,6 +108,10 @@ impl Drill<'_, '_> {
             Fault::PowerCut(node) => nodes[node].power_on(self.app.lan),
             Fault::Partition(node) => self.app.lan.plug(nodes[node].host, true),
             Fault::AgentKilled(node) => nodes[node].start_agent(),
+            Fault::WrongClock(node) => {
+                nodes[node].kill_agent();
+                nodes[node].start_agent();
+            }
             Fault::PortsClosed(node) => nodes[node].host.block(&[]),
             Fault::AddressChanged(node) => set_address(nodes[node].host, nodes[node].host.address()),
         }

@@ -62,6 +62,7 @@ impl Drill<'_, '_> {
             }
             Ok(())
         });
+        self.expect_one_job_run();
         self.is_settled = true;
     }
 

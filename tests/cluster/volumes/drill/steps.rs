@@ -111,6 +111,8 @@ pub(super) const STEPS: &[Step] = &[
     keeps("controller-backup", 3, &["cluster backup", "cluster update"], |drill| drill.back_up_controller()),
     keeps("fault", 7, &["container kill"], |drill| drill.strike()),
     keeps("network", 4, &[], |drill| drill.disturb_network()),
+    keeps("clock", 3, &[], |drill| drill.set_clock()),
+    risks("lost-mount", 2, &[], |drill| drill.lose_mount()),
     risks("second-stack", 3, &[], |drill| drill.deploy_second_stack()),
     risks("preview", 3, &[], |drill| drill.deploy_preview()),
     risks("other-volume", 3, &[], |drill| drill.change_volume()),

@@ -10,7 +10,7 @@ use super::group::{Group, Groups};
 use crate::command::VolumeChange;
 use crate::command::plan::Outcome;
 use crate::ids::NodeId;
-use crate::object::cluster_volume::ClusterVolume;
+use crate::object::volume::Volume;
 use crate::object::{Availability, Node};
 use crate::state::State;
 use crate::time::Timestamp;
@@ -18,11 +18,11 @@ use crate::time::Timestamp;
 /// A copy on a node that is down for longer is made again elsewhere.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 
-fn wanted(volume: &ClusterVolume) -> impl Iterator<Item = NodeId> {
+fn wanted(volume: &Volume) -> impl Iterator<Item = NodeId> {
     volume.copies.iter().filter(|(_, copy)| copy.is_wanted).map(|(node, _)| *node)
 }
 
-fn is_complete(volume: &ClusterVolume, node: &NodeId) -> bool {
+fn is_complete(volume: &Volume, node: &NodeId) -> bool {
     volume.copies.get(node).is_some_and(|copy| !copy.snapshot.is_empty())
 }
 
@@ -37,12 +37,11 @@ pub(super) fn plan(
     for node in state.cluster_volumes().flat_map(|volume| wanted(volume)) {
         *load.entry(node).or_default() += 1;
     }
-    let has_removed_node =
-        |volume: &ClusterVolume| volume.copies.keys().any(|node| state.node(node).is_none());
+    let has_removed_node = |volume: &Volume| volume.copies.keys().any(|node| state.node(node).is_none());
     for group in groups.iter() {
-        let volumes: Vec<&ClusterVolume> =
+        let volumes: Vec<&Volume> =
             group.names.iter().filter_map(|name| state.cluster_volume(name)).map(Arc::as_ref).collect();
-        let copied: Vec<&ClusterVolume> =
+        let copied: Vec<&Volume> =
             volumes.iter().copied().filter(|volume| volume.options.copies > 0).collect();
         let order = order(state, group, &copied, &load, now, outcome);
         // Nothing is dropped or added while the copies may be all that is left.
@@ -59,7 +58,7 @@ pub(super) fn plan(
             }
         }
     }
-    for removed in state.removed_cluster_volumes().filter(|volume| has_removed_node(volume)) {
+    for removed in state.removed_volumes().filter(|volume| has_removed_node(volume)) {
         changes.push(VolumeChange::PlaceCopies {
             name: removed.name.clone(),
             group: Vec::new(),
@@ -72,7 +71,7 @@ pub(super) fn plan(
 fn order(
     state: &State,
     group: &Group<'_>,
-    copied: &[&ClusterVolume],
+    copied: &[&Volume],
     load: &BTreeMap<NodeId, usize>,
     now: Timestamp,
     outcome: &mut Outcome,
@@ -104,7 +103,7 @@ fn order(
 }
 
 /// All nodes that are to have a copy of one volume, by ID.
-fn nodes_of(state: &State, volume: &ClusterVolume, order: &[NodeId]) -> Vec<NodeId> {
+fn nodes_of(state: &State, volume: &Volume, order: &[NodeId]) -> Vec<NodeId> {
     let count = usize::from(volume.options.copies);
     let mut nodes: Vec<NodeId> = order.iter().take(count).copied().collect();
     let missing = count - nodes.iter().filter(|node| is_complete(volume, node)).count();

@@ -40,7 +40,7 @@ type Key = (NodeId, String);
 
 fn users<'a>(state: &'a State, service: &'a Arc<Service>) -> impl Iterator<Item = User<'a>> {
     let spec = &service.spec;
-    let has_anonymous = state.slot_volumes(&spec.name, 1).next().is_some();
+    let has_anonymous = state.slot_locations(&spec.name, 1).next().is_some();
     let differ = has_anonymous || spec.options.mounts.iter().any(|mount| mount.source.contains("{{"));
     let slots = match spec.mode.is_global()
         || !has_anonymous && spec.options.mounts.is_empty() && spec.affinity.group.is_empty()
@@ -71,9 +71,7 @@ impl<'a> Groups<'a> {
             mounted.push((user, keys));
         }
         for volume in state.cluster_volumes() {
-            if let Some(holder) = volume.holder {
-                users_of.entry((holder, volume.name.clone())).or_default();
-            }
+            users_of.entry((volume.pinned_node(), volume.name.clone())).or_default();
         }
         let mut groups = Vec::new();
         while let Some(((node, first), mut open)) = users_of.pop_first() {

@@ -11,8 +11,8 @@ use super::{name_obstacle, version_obstacle};
 use crate::command::VolumeChange;
 use crate::command::plan::Outcome;
 use crate::ids::NodeId;
-use crate::object::cluster_volume::{MoveLimits, MovePhase, VolumeMove};
-use crate::object::{Availability, Node};
+use crate::object::volume::{MoveLimits, MovePhase, VolumeMove};
+use crate::object::{Availability, Node, location};
 use crate::placement::PlacementError;
 use crate::state::State;
 use crate::time::Timestamp;
@@ -25,7 +25,7 @@ const DRAIN_RETRY: Duration = Duration::from_secs(30);
 
 /// Why a group cannot leave its node.
 fn obstacle(state: &State, group: &Group<'_>) -> Option<String> {
-    if let Some(path) = group.names.iter().find(|name| name.starts_with('/')) {
+    if let Some(path) = group.names.iter().find(|name| location::is_host_path(name)) {
         return Some(format!("its tasks also mount the path {path}, which stays on its host"));
     }
     let sources = group
@@ -48,9 +48,9 @@ fn obstacle(state: &State, group: &Group<'_>) -> Option<String> {
 
 /// The group of a cluster volume, or of a stack's volume.
 pub fn group_of<'a>(state: &State, groups: &Groups<'a>, name: &str) -> Result<Group<'a>, Option<String>> {
-    let recorded = || state.volumes().find(|record| record.name == name && !name.starts_with('/'));
+    let recorded = || state.locations().find(|record| record.name == name && !location::is_host_path(name));
     let node = match state.cluster_volume(name) {
-        Some(volume) => volume.holder,
+        Some(volume) => Some(volume.pinned_node()),
         None => recorded().ok_or(None)?.nodes.keys().next().copied(),
     };
     let node = node.ok_or_else(|| Some(format!("each node has its own volume {name}")))?;
@@ -146,11 +146,11 @@ pub(super) fn drain(
         }
         // A task may be about to create a stack's new volume. Once none is left, the move creates it.
         let is_being_created = |name: &String| {
-            let records = state.volumes().filter(|record| record.name == *name && record.is_new);
+            let records = state.locations().filter(|record| record.name == *name && record.is_new);
             let mut tasks = records.flat_map(|record| volume::tasks_with(state, record));
             state.cluster_volume(name).is_none() && tasks.any(|task| task.holds_resources())
         };
-        if volumes().any(|volume| volume.moving.is_some() || volume.fence.is_some() || volume.is_new())
+        if volumes().any(|volume| volume.moving().is_some() || volume.fence().is_some() || volume.is_new())
             || group.names.iter().any(is_being_created)
         {
             continue;
@@ -180,7 +180,7 @@ pub(super) fn advance(
 ) {
     for volume in state.cluster_volumes() {
         let is_first = |moving: &&VolumeMove| moving.volumes.first() == Some(&volume.name);
-        let Some((moving, from)) = volume.moving.as_ref().filter(is_first).zip(volume.holder) else {
+        let Some((moving, from)) = volume.moving().filter(is_first).zip(volume.node()) else {
             continue;
         };
         let name = volume.name.clone();
@@ -223,7 +223,7 @@ fn next(
     let mut names =
         group.filter(|_| moving.phase != MovePhase::Copying).into_iter().flat_map(|group| &group.names);
     if let Some(other) = names.find(|name| !moving.volumes.contains(name)) {
-        return Err(format!("its tasks mount {} too by now", crate::object::volume::title(other)));
+        return Err(format!("its tasks mount {} too by now", location::title(other)));
     }
     if is_finishing {
         return match moving.limits.max_pause.filter(|limit| is_over(moving.since.plus(*limit))) {

@@ -8,7 +8,7 @@ use container_spec::mount::backup::OPT_OUT_LABEL;
 use container_spec::mount::cluster::Options;
 
 use crate::command::VolumeChange;
-use crate::object::cluster_volume::{ClusterVolume, Ownership};
+use crate::object::volume::{Ownership, Volume};
 use crate::object::{STACK_LABEL, Service};
 use crate::state::State;
 use crate::volume::group::all_sources;
@@ -24,7 +24,7 @@ struct Use<'a> {
 pub(super) fn plan(state: &State) -> Vec<VolumeChange> {
     let mut changes = Vec::new();
     for (name, uses) in uses(state) {
-        let Some(volume) = state.known_volume(&name) else { continue };
+        let Some(volume) = state.volume(&name) else { continue };
         let mut ownership = Ownership { stack: owner(volume, &uses).to_owned(), ..volume.ownership.clone() };
         if let Some(deciding) = deciding(&ownership, &uses) {
             ownership.opts_out =
@@ -47,24 +47,24 @@ pub(super) fn plan(state: &State) -> Vec<VolumeChange> {
 
 /// The stack that a volume belongs to; empty: none. No file names an anonymous one, so its label has to.
 #[must_use]
-pub fn stack_of(volume: &ClusterVolume) -> &str {
+pub fn stack_of(volume: &Volume) -> &str {
     let labelled = volume.labels.get(STACK_LABEL).filter(|_| volume.ownership.stack.is_empty());
     labelled.unwrap_or(&volume.ownership.stack)
 }
 
 fn uses(state: &State) -> BTreeMap<String, Vec<Use<'_>>> {
     let mut all: BTreeMap<String, Vec<Use<'_>>> = BTreeMap::new();
-    let has_any = state.known_volumes().next().is_some();
+    let has_any = state.volumes().next().is_some();
     for service in state
         .services()
         .take_while(|_| has_any)
         .filter(|service| !crate::spec::container::is_one_off(&service.spec.container))
     {
-        for source in all_sources(&service.spec).filter(super::may_mean_one) {
+        for source in all_sources(&service.spec).filter(super::is_named_volume) {
             let stack = service.spec.labels.get(STACK_LABEL).map_or("", String::as_str);
-            let is_meant = state.known_volume(&source.name).is_some_and(|volume| {
-                !volume.is_plain
-                    || state.volume(stack, &source.name).is_some_and(|record| volume.is_meant_by(record))
+            let is_meant = state.volume(&source.name).is_some_and(|volume| {
+                volume.is_cluster_wide()
+                    || state.location(stack, &source.name).is_some_and(|record| volume.is_meant_by(record))
             });
             if is_meant {
                 all.entry(source.name).or_default().push(Use { service, mount: source.mount, stack });
@@ -75,7 +75,7 @@ fn uses(state: &State) -> BTreeMap<String, Vec<Use<'_>>> {
 }
 
 /// A stack keeps a volume for as long as it mounts it. Then it passes to the first other one that writes it.
-fn owner<'a>(volume: &'a ClusterVolume, uses: &[Use<'a>]) -> &'a str {
+fn owner<'a>(volume: &'a Volume, uses: &[Use<'a>]) -> &'a str {
     let current = stack_of(volume);
     let claims = || uses.iter().filter(|it| !it.stack.is_empty() && !it.mount.volume.external);
     if claims().any(|it| it.stack == current) {
@@ -103,9 +103,9 @@ fn deciding<'a>(ownership: &Ownership, uses: &'a [Use<'a>]) -> Option<&'a Use<'a
 }
 
 /// `None`: the mount says nothing, and the options were given by hand.
-fn options(volume: &ClusterVolume, deciding: &Use<'_>) -> Option<Options> {
+fn options(volume: &Volume, deciding: &Use<'_>) -> Option<Options> {
     let declared = match deciding.mount.is_of_cluster() {
-        _ if volume.is_plain => return None,
+        _ if !volume.is_cluster_wide() => return None,
         true => Options::parse(&deciding.mount.volume.options).ok()?,
         false if volume.ownership.declared_by.is_empty() => return None,
         false => Options::default(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::failover;
 use super::group::Groups;
 use crate::ids::NodeId;
-use crate::object::cluster_volume::ClusterVolume;
+use crate::object::volume::Volume;
 use crate::state::State;
 use crate::time::Timestamp;
 
@@ -15,38 +15,35 @@ const BACKUP_GRACE: Duration = Duration::from_secs(10);
 
 /// One line for each problem.
 #[must_use]
-pub fn problems(state: &State, groups: &Groups<'_>, volume: &ClusterVolume, now: Timestamp) -> Vec<String> {
+pub fn problems(state: &State, groups: &Groups<'_>, volume: &Volume, now: Timestamp) -> Vec<String> {
     of_copies(state, groups, volume, now).into_iter().chain(of_backup(state, volume, now)).collect()
 }
 
 /// The problems of its live data, copies and moves.
-pub(crate) fn of_copies(
-    state: &State,
-    groups: &Groups<'_>,
-    volume: &ClusterVolume,
-    now: Timestamp,
-) -> Vec<String> {
+pub(crate) fn of_copies(state: &State, groups: &Groups<'_>, volume: &Volume, now: Timestamp) -> Vec<String> {
     if super::is_gone(state, volume) {
-        return vec![crate::volume::whereabouts(state, &volume.placement(""))];
+        return vec![crate::volume::whereabouts(state, &volume.location(""))];
     }
     let mut problems = Vec::new();
     let name_of = |id: &NodeId| state.node(id).map_or("?", |node| &node.name);
-    let place = &volume.holder_name;
+    let place = &volume.node_name;
     if !volume.error.is_empty() {
         problems.push(format!("node {place}: {}", volume.error));
     }
-    if volume.is_plain {
+    if !volume.is_cluster_wide() {
         return problems;
     }
-    let group = volume.holder.and_then(|holder| groups.find(&holder, &volume.name));
-    let is_down = volume.holder.and_then(|id| state.node(&id)).is_none_or(|node| !node.is_ready());
-    if let Some(group) = group.filter(|_| volume.fence.is_none()) {
+    let group = groups.find(&volume.pinned_node(), &volume.name);
+    let is_down = volume.node().and_then(|id| state.node(&id)).is_none_or(|node| !node.is_ready());
+    if let Some(group) = group
+        && volume.fence().is_none()
+    {
         let obstacle = match &volume.options {
             options if options.failover.is_some() => failover::automatic(state, group, now).err(),
             options if options.copies > 0 => failover::best(state, group, None, now).err(),
             _ => None,
         };
-        let is_equal = |other: &Arc<ClusterVolume>| {
+        let is_equal = |other: &Arc<Volume>| {
             other.options.copies > 0
                 && (other.options.failover.is_some() || volume.options.failover.is_none())
         };
@@ -78,13 +75,13 @@ pub(crate) fn of_copies(
 }
 
 /// Why it has no recent backup, if it should have one.
-pub(crate) fn of_backup(state: &State, volume: &ClusterVolume, now: Timestamp) -> Option<String> {
+pub(crate) fn of_backup(state: &State, volume: &Volume, now: Timestamp) -> Option<String> {
     let backup =
         crate::volume::protection::backup_of(state, volume).filter(|_| !super::is_gone(state, volume))?;
-    if !volume.backup_error.is_empty() {
-        return Some(format!("backup failed: {}", volume.backup_error));
+    if !volume.backups.error.is_empty() {
+        return Some(format!("backup failed: {}", volume.backups.error));
     }
-    let last = volume.last_backup.as_ref().map_or(Timestamp(volume.id), |last| last.at);
+    let last = volume.backups.last.as_ref().map_or(Timestamp(volume.id), |last| last.at);
     (volume.options.backup.is_some() && now.since(last) > 2 * backup.every + BACKUP_GRACE)
         .then(|| "backup is overdue".to_owned())
 }

@@ -7,8 +7,8 @@ use super::group::{Group, Groups};
 use super::{failover, is_gone, moves};
 use crate::ids::NodeId;
 use crate::object::Node;
-use crate::object::cluster_volume::ClusterVolume;
 use crate::object::protection::DiskVolume;
+use crate::object::volume::Volume;
 use crate::state::State;
 use crate::text;
 use crate::volume::{self, protection};
@@ -41,7 +41,7 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
             format!("ctl volume rm {name}"),
         )
     };
-    let Some(volume) = state.known_volume(name) else { return start_empty() };
+    let Some(volume) = state.volume(name) else { return start_empty() };
     if protection::awaits_restore(state, name) {
         return advise("it is being restored from its backup", "ctl status");
     }
@@ -55,18 +55,18 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
     if let Some(node) = super::successor(state, volume) {
         return advise(format!("node {} has it, and takes over", node.name), "ctl status");
     }
-    let is_renamed = |other: &&Arc<ClusterVolume>| {
+    let is_renamed = |other: &&Arc<Volume>| {
         other.id == volume.id
             && other.trash_before_epoch > volume.epoch
             && super::services_with(state, &other.name).is_empty()
     };
-    if let Some(other) = state.known_volumes().filter(|other| other.name != name).find(is_renamed) {
+    if let Some(other) = state.volumes().filter(|other| other.name != name).find(is_renamed) {
         return advise(
             format!("it was renamed to {}", other.name),
             format!("ctl volume rename {} {name}", other.name),
         );
     }
-    let is_handover_unconfirmed = volume.pending.is_some() && on_other_disk(state, volume).is_some();
+    let is_handover_unconfirmed = volume.pending().is_some() && on_other_disk(state, volume).is_some();
     from_trash(state, volume, |entry| entry.is_live && entry.epoch >= volume.epoch)
         .or_else(|| from_copy(state, volume))
         .or_else(|| from_earlier_state(state, volume).filter(|_| is_handover_unconfirmed))
@@ -77,7 +77,7 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
         .unwrap_or_else(start_empty)
 }
 
-fn from_trash(state: &State, volume: &ClusterVolume, suits: impl Fn(&DiskVolume) -> bool) -> Option<Remedy> {
+fn from_trash(state: &State, volume: &Volume, suits: impl Fn(&DiskVolume) -> bool) -> Option<Remedy> {
     let entries =
         protection::in_trash(state, &volume.name).filter(|(.., entry)| entry.id >= volume.id && suits(entry));
     let (node, key, entry) = entries.max_by_key(|(_, key, entry)| (entry.id, entry.epoch, *key))?;
@@ -89,7 +89,7 @@ fn from_trash(state: &State, volume: &ClusterVolume, suits: impl Fn(&DiskVolume)
 }
 
 /// The nodes that keep a copy.
-fn copy_nodes<'a>(state: &'a State, volume: &'a ClusterVolume) -> impl Iterator<Item = &'a Arc<Node>> {
+fn copy_nodes<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = &'a Arc<Node>> {
     volume
         .copies
         .iter()
@@ -97,14 +97,15 @@ fn copy_nodes<'a>(state: &'a State, volume: &'a ClusterVolume) -> impl Iterator<
         .filter_map(|(node, _)| state.node(node))
 }
 
-fn from_copy(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+fn from_copy(state: &State, volume: &Volume) -> Option<Remedy> {
     let name = &volume.name;
     let node = copy_nodes(state, volume).next()?;
     let group = moves::group_of(state, &Groups::of(state), name).ok()?;
     match failover::best(state, &group, None, state.time()) {
         Ok(best)
             if volume
-                .last_backup
+                .backups
+                .last
                 .as_ref()
                 .is_some_and(|last| last.at > best.as_of.plus(volume.options.every)) =>
         {
@@ -121,7 +122,7 @@ fn from_copy(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
 }
 
 /// The latest of the states that tasks have written to, whether it is on a disk, set aside or in a trash.
-fn from_earlier_state(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+fn from_earlier_state(state: &State, volume: &Volume) -> Option<Remedy> {
     let outside_trash = set_aside(state, volume).into_iter().chain(on_other_disk(state, volume));
     let (epoch, remedy) = outside_trash.max_by_key(|(epoch, _)| *epoch)?;
     from_trash(state, volume, |entry| entry.is_live && entry.id == volume.id && entry.epoch > epoch)
@@ -129,16 +130,16 @@ fn from_earlier_state(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
 }
 
 /// With its epoch. The source of a move has its data until the target has been seen to use its own.
-fn on_other_disk(state: &State, volume: &ClusterVolume) -> Option<(u64, Remedy)> {
+fn on_other_disk(state: &State, volume: &Volume) -> Option<(u64, Remedy)> {
     let sources = volume.copies.iter().filter(|(_, copy)| copy.handed_over != 0 && !copy.is_wanted);
-    let disks = sources.map(|(id, copy)| (id, &copy.handed_over)).chain(&volume.other_data);
+    let disks = sources.map(|(id, copy)| (id, &copy.handed_over)).chain(&volume.other_disks.outdated);
     let (epoch, node) = disks.filter_map(|(id, epoch)| Some((*epoch, &state.node(id)?.name))).max()?;
     let command = format!("ctl volume adopt --node {node} {}", volume.name);
     Some((epoch, advise(format!("node {node} has another state of it"), command)))
 }
 
 /// With its epoch.
-fn set_aside(state: &State, volume: &ClusterVolume) -> Option<(u64, Remedy)> {
+fn set_aside(state: &State, volume: &Volume) -> Option<(u64, Remedy)> {
     let prefix = format!("{}.kept-{}-", volume.name, volume.id / 1000);
     let nodes = state.protection.trash.iter().filter_map(|(id, trash)| Some((&state.node(id)?.name, trash)));
     let all = nodes.flat_map(|(node, trash)| trash.set_aside.iter().map(move |kept| (node, kept)));
@@ -149,13 +150,13 @@ fn set_aside(state: &State, volume: &ClusterVolume) -> Option<(u64, Remedy)> {
     Some((epoch, advise(format!("node {node} has kept an earlier state of it"), command)))
 }
 
-fn from_backup(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
-    protection::backup_of(state, volume).and(volume.last_backup.as_ref())?;
+fn from_backup(state: &State, volume: &Volume) -> Option<Remedy> {
+    protection::backup_of(state, volume).and(volume.backups.last.as_ref())?;
     Some(advise("it has a backup", format!("ctl volume restore {}", volume.name)))
 }
 
 /// The other data of the tasks that mount a volume.
-fn siblings(state: &State, group: &Group<'_>, name: &str) -> Vec<Arc<crate::Volume>> {
+fn siblings(state: &State, group: &Group<'_>, name: &str) -> Vec<Arc<crate::DataLocation>> {
     let all = group
         .users
         .iter()
@@ -177,7 +178,7 @@ pub fn homes<'a>(state: &'a State, groups: &Groups<'_>, name: &str) -> Vec<&'a A
         .map(|other| other.name.clone())
         .chain([name.to_owned()])
         .collect();
-    let lost = || group.names.iter().filter_map(|name| state.known_volume(name));
+    let lost = || group.names.iter().filter_map(|name| state.volume(name));
     let mut nodes: Vec<_> = state
         .nodes()
         .filter(|node| {
@@ -186,8 +187,8 @@ pub fn homes<'a>(state: &'a State, groups: &Groups<'_>, name: &str) -> Vec<&'a A
         .collect();
     nodes.sort_by_cached_key(|node| {
         let has_copy = lost().any(|volume| copy_nodes(state, volume).any(|other| other.id == node.id));
-        let has_its_name = lost().any(|volume| is_gone(state, volume) && volume.holder_name == node.name);
-        let held = state.known_volumes().filter(|volume| volume.holder == Some(node.id)).count();
+        let has_its_name = lost().any(|volume| is_gone(state, volume) && volume.node_name == node.name);
+        let held = state.volumes().filter(|volume| volume.node() == Some(node.id)).count();
         (node.id != group.node, !node.takes_tasks(), !has_copy, !has_its_name, held)
     });
     nodes

@@ -1,7 +1,8 @@
 //! The nodes on which services can run together with their data.
 
 use super::{Surveyor, Users};
-use crate::object::volume::title;
+use crate::object::location;
+use crate::object::location::title;
 use crate::volume::colocation::plan::MAX_TASKS;
 use crate::volume::{Source, group, is_covered, sources};
 use crate::{Node, Resources, ServiceSpec};
@@ -20,7 +21,7 @@ impl<'a> Surveyor<'a> {
             for slot in 1..=spec.replicas.clamp(1, MAX_TASKS) {
                 let anonymous = self
                     .state
-                    .slot_volumes(&spec.name, slot)
+                    .slot_locations(&spec.name, slot)
                     .filter(|volume| !is_covered(self.state, volume, &spec.options));
                 places.extend(anonymous.map(|volume| &volume.nodes));
                 reserved = reserved.plus(spec.container.reservations);
@@ -40,7 +41,7 @@ impl<'a> Surveyor<'a> {
         let mut nodes = rooms.next().unwrap_or_default();
         rooms.for_each(|room| nodes.retain(|node| room.iter().any(|other| other.id == node.id)));
         nodes.retain(|node| self.located.get(name).is_some_and(|found| found.contains_key(&node.id)));
-        if nodes.len() > 1 && !name.starts_with('/') {
+        if nodes.len() > 1 && !location::is_host_path(name) {
             let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
             return Err(format!(
                 "nodes {} each have a volume {name}, and only one can hold the stack's data; remove the others (ctl volume \

@@ -98,7 +98,7 @@ pub(super) fn rolled_back(trial: &mut Trial<'_>, earlier: &StackContent, with_vo
     }
     // No rollback changes the password of a repository that stays.
     for source in content.services.iter().flat_map(|service| volume::group::all_sources(&service.spec)) {
-        let backup = state.known_volume(&source.name).and_then(|volume| volume.options.backup.as_ref());
+        let backup = state.volume(&source.name).and_then(|volume| volume.options.backup.as_ref());
         let backup = backup.filter(|backup| source.mount.volume.options.get("backup-to") == Some(&backup.to));
         let secret = backup.and_then(|backup| protection::secret(state, &backup.secret));
         if let Some((file, version)) = secret

@@ -75,7 +75,7 @@ pub(super) async fn clone_data(
         trial.warnings.extend(warnings);
         for clone in clones {
             // A service may mount one volume twice.
-            if live.known_volume(&clone.volume.name).is_some() {
+            if live.volume(&clone.volume.name).is_some() {
                 continue;
             }
             check_clone(trial, live, &clone).await?;
@@ -102,7 +102,7 @@ async fn check_clone(trial: &Trial<'_>, live: &State, clone: &VolumeClone) -> Re
     if let Some(user) = trial.caller.user(live).filter(|user| !may(user, Action::Use, &source)) {
         return require_rules(user, &Object::stack(trial.stack), [source.rule()]);
     }
-    let Some(node) = clone.source.holder.and_then(|id| live.node(&id)) else { return Ok(()) };
+    let Some(node) = clone.source.node().and_then(|id| live.node(&id)) else { return Ok(()) };
     let options = Options { size: clone.source.options.size, ..Options::default() };
     check::node(&trial.context.volumes, node, &clone.volume.name, &options).await
 }
@@ -112,8 +112,8 @@ pub(super) fn check_found(trial: &mut Trial<'_>, survey: &mut Survey) -> Result<
     if !trial.state.is_preview(trial.stack) || survey.records.is_empty() {
         return Ok(());
     }
-    let mut volumes = survey.records.iter().filter(|record| !record.name.starts_with('/') && !record.is_new);
-    if let Some(found) = volumes.find(|record| trial.state.volume(trial.stack, &record.name).is_none()) {
+    let mut volumes = survey.records.iter().filter(|record| !record.is_host_path() && !record.is_new);
+    if let Some(found) = volumes.find(|record| trial.state.location(trial.stack, &record.name).is_none()) {
         return Err(ApiError::Precondition(format!(
             "{} exists on {}, and a preview deletes its volumes; remove it, or choose another name for the preview",
             found.title(),

@@ -64,7 +64,7 @@ fn secret_name<'a>(state: &'a State, volume: &str) -> Result<&'a str, ApiError> 
     if volume.is_empty() {
         return cluster::policy(state).map(|_| "");
     }
-    let known = state.known_volume(volume).ok_or_else(|| ApiError::not_found("volume", volume))?;
+    let known = state.volume(volume).ok_or_else(|| ApiError::not_found("volume", volume))?;
     let backup = known.options.backup.as_ref();
     Ok(&backup.ok_or_else(|| refused(format!("volume {volume} has no x-backup of its own")))?.secret)
 }
@@ -120,7 +120,7 @@ fn new_secret(
 fn repositories<'a>(state: &'a State, secret: &str) -> Result<Vec<(String, &'a Node)>, ApiError> {
     let mut all = Vec::new();
     let of_cluster = cluster::policy(state).ok().map(|policy| &policy.backup).filter(|_| secret.is_empty());
-    for volume in state.known_volumes() {
+    for volume in state.volumes() {
         // It may have had the cluster's backups before it got its own.
         if let Some(backup) =
             protection::backup_of(state, volume).filter(|backup| backup.secret == secret).or(of_cluster)

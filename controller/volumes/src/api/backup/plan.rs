@@ -33,10 +33,10 @@ pub(super) async fn freezes(context: &Context, state: &State, names: &[String]) 
 }
 
 async fn freeze(context: &Context, state: &State, name: &str) -> Option<String> {
-    let volume = state.known_volume(name).filter(|volume| volume.options.size.is_none())?;
+    let volume = state.volume(name).filter(|volume| volume.options.size.is_none())?;
     let services = Some(cluster::services_with(state, name)).filter(|services| !services.is_empty())?;
     let request = v1::PlanVolumeMoveRequest { name: name.to_owned() };
-    let plan = check::ask(context, state.node(&volume.holder?)?, async |mut node| {
+    let plan = check::ask(context, state.node(&volume.node()?)?, async |mut node| {
         node.plan_volume_move(request).await
     })
     .await
@@ -83,8 +83,7 @@ impl Deploy<'_> {
         let mut warnings = Vec::new();
         let mut looks = Vec::new();
         for (name, mount) in &mounts {
-            let before =
-                self.live.known_volume(name).and_then(|volume| protection::backup_of(self.live, volume));
+            let before = self.live.volume(name).and_then(|volume| protection::backup_of(self.live, volume));
             let Some(backup) = self.policy(name, mount) else {
                 warnings.extend(before.map(|before| {
                     format!("volume {name} is no longer backed up; its backups stay in {}", before.to)
@@ -109,7 +108,7 @@ impl Deploy<'_> {
 
     /// The backup policy that a volume will have after the deploy, as [`protection::backup_of`] finds it.
     fn policy(&self, name: &str, mount: &Mount) -> Option<Backup> {
-        let known = self.live.known_volume(name);
+        let known = self.live.volume(name);
         let own = match mount.is_of_cluster() {
             true => Options::parse(&mount.volume.options).ok()?.backup,
             false => known
@@ -121,7 +120,7 @@ impl Deploy<'_> {
         };
         let is_elsewhere = mount.plugin().is_some()
             || mount.volume.options.contains_key("device")
-            || known.is_some_and(|known| known.is_elsewhere);
+            || known.is_some_and(|known| !known.is_on_own_disk());
         let is_covered =
             !is_elsewhere && mount.volume.labels.get(OPT_OUT_LABEL).is_none_or(|value| value != "false");
         own.or_else(|| Some(self.live.protection().policy.as_ref().filter(|_| is_covered)?.backup.clone()))
@@ -201,7 +200,7 @@ impl Deploy<'_> {
     }
 
     fn deletions(&self, name: &str, backup: &Backup, all: &[v1::Snapshot]) -> Option<String> {
-        let id = self.live.known_volume(name)?.id;
+        let id = self.live.volume(name)?.id;
         let times: Vec<u64> =
             all.iter().filter(|backup| backup.volume_id == id).map(|backup| backup.created_at_ms).collect();
         let keep = backup.keep?;

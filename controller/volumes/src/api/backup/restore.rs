@@ -81,8 +81,8 @@ fn place<'a>(
 }
 
 fn warning(state: &State, name: &str) -> Option<String> {
-    let volume = state.known_volume(name).filter(|volume| !cluster::is_gone(state, volume))?;
-    let holder = state.node(&volume.holder?).filter(|node| !node.is_ready())?;
+    let volume = state.volume(name).filter(|volume| !cluster::is_gone(state, volume))?;
+    let holder = state.node(&volume.node()?).filter(|node| !node.is_ready())?;
     Some(format!(
         "node {} is down, and may still run the tasks of volume {name}; what it has is set aside if it returns",
         holder.name

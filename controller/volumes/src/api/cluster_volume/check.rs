@@ -7,11 +7,11 @@ use container_spec::mount::cluster::Options;
 use controller_api::error::ApiError;
 use controller_ca::node_client::Destination;
 use controller_core::command::VolumeChange;
-use controller_core::object::cluster_volume::Pending;
+use controller_core::object::volume::Pending;
 use controller_core::volume::cluster::owner;
 use controller_core::volume::group::all_sources;
 use controller_core::volume::{self, Source, protection};
-use controller_core::{Node, ServiceSpec, State, Volume, generation};
+use controller_core::{DataLocation, Node, ServiceSpec, State, generation};
 use proto::v1;
 use proto::v1::volume_data_client::VolumeDataClient;
 use tonic::{Response, Status};
@@ -78,7 +78,7 @@ pub async fn specs(
     context: &Context,
     state: &State,
     specs: &[&ServiceSpec],
-    found: &[Volume],
+    found: &[DataLocation],
 ) -> Result<Vec<String>, ApiError> {
     let mut warnings = Vec::new();
     let mut seen = BTreeSet::new();
@@ -94,8 +94,9 @@ pub async fn specs(
             warnings.extend(warning(state, &name, &options));
             let known = state.cluster_volume(&name);
             let record =
-                found.iter().chain(state.volumes().map(AsRef::as_ref)).find(|record| record.name == name);
-            let place = known.and_then(|known| known.holder).or_else(|| record?.nodes.keys().next().copied());
+                found.iter().chain(state.locations().map(AsRef::as_ref)).find(|record| record.name == name);
+            let place =
+                known.map(|known| known.pinned_node()).or_else(|| record?.nodes.keys().next().copied());
             let options =
                 known.map_or(options.clone(), |known| owner::merged(&known.options, options, mount));
             match place.and_then(|id| state.node(&id)) {
@@ -136,7 +137,7 @@ fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), String> {
             "volume {} has on-loss: restore, but its tasks also need {}, which would be lost with the node; give that the \
              same options or x-per-node: true, or add :ro if it is a file or folder that they only read",
             one.name,
-            controller_core::object::volume::title(&other.name)
+            controller_core::object::location::title(&other.name)
         )),
         None => Ok(()),
     }

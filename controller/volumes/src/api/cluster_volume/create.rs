@@ -7,10 +7,11 @@ use container_spec::mount::is_volume_name;
 use controller_api::error::ApiError;
 use controller_api::find::node as find_node;
 use controller_core::command::VolumeChange;
-use controller_core::object::cluster_volume::{ClusterVolume, Origin, Pending};
+use controller_core::object::volume::{Origin, Pending, Volume};
 use controller_core::placement::ability;
 use controller_core::volume::protection;
 use controller_core::{Node, Refusal, SpecError, State, generation};
+use data_gate::Permit;
 use proto::v1;
 
 use super::{check, find};
@@ -55,7 +56,7 @@ pub(super) async fn create(
     let source = source.map(|origin| find(&state, &origin.volume)).transpose()?;
     options.size = options.size.or(source.and_then(|source| source.options.size));
     let origin = request.origin.map(|origin| origin_of(&state, origin)).transpose()?;
-    let beside = source.and_then(|source| state.node(&source.holder?));
+    let beside = source.and_then(|source| state.node(&source.node()?));
     let node: &Node = match (&origin, beside) {
         (Some(Origin::Volume { .. }), Some(beside)) => beside,
         _ if !request.node.is_empty() => find_node(&state, &request.node)?,
@@ -70,9 +71,9 @@ pub(super) async fn create(
 }
 
 /// The node whose folder has a volume's latest backup, if it is up.
-fn node_with_backups<'a>(state: &'a State, volume: &ClusterVolume) -> Option<&'a Node> {
+fn node_with_backups<'a>(state: &'a State, volume: &Volume) -> Option<&'a Node> {
     volume.options.backup.as_ref().filter(|backup| backup.is_to_folder())?;
-    state.node(&volume.last_backup.as_ref()?.node).filter(|node| node.is_ready()).map(AsRef::as_ref)
+    state.node(&volume.backups.last.as_ref()?.node).filter(|node| node.is_ready()).map(AsRef::as_ref)
 }
 
 fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError> {
@@ -90,7 +91,7 @@ fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError>
             backup.ok_or_else(|| ApiError::Precondition(format!("volume {volume} has no backups")))?;
         repository = backup.repository(&volume);
         secret.clone_from(&backup.secret);
-        if let Some(last) = known.last_backup.as_ref().filter(|_| snapshot.is_empty()) {
+        if let Some(last) = known.backups.last.as_ref().filter(|_| snapshot.is_empty()) {
             snapshot.clone_from(&last.id);
         }
     }
@@ -102,7 +103,7 @@ fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError>
 }
 
 fn emptiest<'a>(state: &'a State, options: &Options) -> Result<&'a Node, ApiError> {
-    let held = |node: &Node| state.cluster_volumes().filter(|volume| volume.holder == Some(node.id)).count();
+    let held = |node: &Node| state.cluster_volumes().filter(|volume| volume.node() == Some(node.id)).count();
     let nodes = state.nodes().filter(|node| node.takes_tasks()).map(AsRef::as_ref);
     let rank = |node: &&Node| {
         let is_unfit = node.description.agent_generation < generation::CLUSTER_VOLUME
@@ -129,9 +130,13 @@ pub(super) async fn adopt(
     check::secret(&state, &options)?;
     check::node(context, node, &name, &options).await?;
     let is_plain_there =
-        |known: &ClusterVolume| known.is_plain && known.holder == Some(node.id) && known.error.is_empty();
-    Ok(match state.known_volume(&name).filter(|known| !is_plain_there(known)) {
-        Some(_) => VolumeChange::Relocate { name, node: node.id },
+        |known: &Volume| !known.is_cluster_wide() && known.node() == Some(node.id) && known.error.is_empty();
+    Ok(match state.volume(&name).filter(|known| !is_plain_there(known)) {
+        Some(_) => {
+            #[expect(clippy::disallowed_methods, reason = "the request AdoptVolume")]
+            let permit = Permit::for_command(data_gate::Command::Adopt);
+            VolumeChange::Relocate { name, node: node.id, permitted: permit.into() }
+        }
         None => VolumeChange::Create {
             name,
             node: node.id,

@@ -28,7 +28,7 @@ pub(super) async fn replace(
             "{name:.200?} is not the name of a volume: 1 to 200 letters, digits, '_', '.' and '-'"
         )));
     }
-    if !request.replace && state.known_volume(&name).is_some_and(|known| !cluster::is_gone(&state, known)) {
+    if !request.replace && state.volume(&name).is_some_and(|known| !cluster::is_gone(&state, known)) {
         return Err(Refusal::Exists { object: format!("volume {name}") }.into());
     }
     let node = find::node(&state, &request.node)?;
@@ -39,7 +39,7 @@ pub(super) async fn replace(
         check_unclaimed(context, &state, &name).await?;
     }
     let mut volume = DiskVolume { name: name.clone(), ..source };
-    volume.size = volume.size.or(state.known_volume(&request.from).and_then(|source| source.options.size));
+    volume.size = volume.size.or(state.volume(&request.from).and_then(|source| source.options.size));
     Ok(VolumeChange::Replace(vec![Replacement {
         volume,
         ..restore::replacement(&state, node, &name, request.from)
@@ -52,15 +52,16 @@ pub(crate) fn check_node(state: &State, name: &str, target: &Node) -> Result<(),
     if protection::is_learning(state) {
         return Err(still_learning());
     }
-    if let Some(known) = state.known_volume(name) {
-        if known.is_elsewhere {
+    if let Some(known) = state.volume(name) {
+        if !known.is_on_own_disk() {
             return Err(refused(format!("the data of volume {name} is with its plugin or device")));
         }
         // An older agent would delete what is to go to the trash.
+        let own_node = known.node();
         known
             .copies
             .keys()
-            .chain(&known.holder)
+            .chain(&own_node)
             .filter_map(|id| state.node(id))
             .filter(|node| node.is_ready())
             .try_for_each(|node| node::check(node))?;
@@ -76,7 +77,7 @@ pub(crate) fn check_node(state: &State, name: &str, target: &Node) -> Result<(),
 
 /// A name that the cluster does not know must not come to hide some node's own volume.
 pub(crate) async fn check_unclaimed(context: &Context, state: &State, name: &str) -> Result<(), ApiError> {
-    if state.known_volume(name).is_some() {
+    if state.volume(name).is_some() {
         return Ok(());
     }
     match check::nodes_with(context, state, name).await.first() {

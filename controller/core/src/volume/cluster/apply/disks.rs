@@ -4,236 +4,287 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use container_spec::task::{SLOT_LABEL, STACK_LABEL};
+use data_gate::volumes::MissingVolume;
 
-use super::{erase, find, forget, moves, new_volume, records_of, refuse, set_holder};
+use super::{
+    LiveData, change_node, create, find, forget, locations_of, moves, outdate_copies, refuse, retire,
+};
 use crate::ids::NodeId;
-use crate::object::Volume;
-use crate::object::cluster_volume::{ClusterVolume, Pending, VolumeCopy};
 use crate::object::protection::DiskVolume;
+use crate::object::volume::{Pending, Scope, Transition, VolumeCopy};
+use crate::object::{DataLocation, Volume};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::cluster::{self, failover, is_gone};
-use crate::volume::users;
+use crate::volume::{protection, users};
 
-pub(super) fn identify(state: &mut State, name: &str, node: NodeId, at: Timestamp) -> Result<(), Refusal> {
-    let is_recorded = state.volumes().any(|record| record.name == name && record.nodes.keys().eq([&node]));
-    if !is_recorded || state.known_volume(name).is_some() {
-        return refuse(format!("volume {name} has an ID already, or was removed"));
+/// Why a move is aborted when a volume's data turns out to be other than the move assumed.
+pub(super) const DATA_CHANGED_PLACE: &str = "its data has changed its place meanwhile";
+
+/// Gives a volume whose node is gone to the node that has joined with the same disk.
+pub(super) fn follow(state: &mut State, name: &str) -> Result<(), Refusal> {
+    let volume = find(state, name)?;
+    match volume.other_disks.duplicate {
+        Some(node) if is_gone(state, &volume) => found_on(state, volume, node),
+        _ => refuse(format!("volume {name} is on node {}", volume.node_name)),
     }
-    let volume =
-        ClusterVolume { is_plain: true, pending: Some(Pending::Adopt), ..new_volume(state, name, node, at)? };
-    state.put_cluster_volume(volume);
+}
+
+/// The volume's own node has reported that it does not have it.
+pub(super) fn missing(state: &mut State, name: &str, at: Timestamp) -> Result<(), Refusal> {
+    let volume = moves::without_move(state, name, DATA_CHANGED_PLACE, at)?;
+    let locations = locations_of(state, &volume);
+    let is_mounted = locations.iter().any(|location| !users::of_record(state, location).is_empty());
+
+    let observed = MissingVolume {
+        can_be_removed_on_node: !volume.is_cluster_wide(),
+        is_mounted,
+        // Restored controllers do not know what was confirmed after their backup.
+        may_have_existed: volume.revision.applied != 0 || state.protection.recovery.is_some(),
+    };
+    let Some(permit) = data_gate::volumes::forget_missing(observed) else { return lose(state, volume) };
+
+    if !is_mounted {
+        return retire(state, volume, LiveData::SetAside, permit.into());
+    }
+
+    // A task was stopped before it could create the volume, so the next one does.
+    forget(state, name);
+    for location in locations {
+        if location.slot.is_some() {
+            state.remove_location(&location.stack, name);
+        } else {
+            state.put_location(Arc::new(DataLocation { is_new: true, ..DataLocation::clone(&location) }));
+        }
+    }
     Ok(())
 }
 
-pub(super) fn follow(state: &mut State, name: &str) -> Result<(), Refusal> {
-    let volume = find(state, name)?;
-    match volume.also_on.filter(|_| is_gone(state, &volume)) {
-        Some(node) => {
-            set_holder(state, ClusterVolume { pending: None, ..volume }, node, VolumeCopy::default())
-        }
-        None => refuse(format!("volume {name} is on node {}", volume.holder_name)),
-    }
+fn found_on(state: &mut State, volume: Volume, node: NodeId) -> Result<(), Refusal> {
+    change_node(state, volume, Transition::FindOn(node), VolumeCopy::default())
 }
 
-/// The holder does not have it.
-pub(super) fn missing(state: &mut State, name: &str, at: Timestamp) {
-    let Ok(volume) = without_move(state, name, at) else { return };
-    let records = records_of(state, &volume);
-    let had_its_id = volume.applied != 0 || state.protection.recovery.is_some();
-    if volume.is_plain && records.iter().all(|record| users::of_record(state, record).is_empty()) {
-        // It was removed on its node.
-        erase(state, volume, 0);
-    } else if volume.is_plain && !had_its_id {
-        // The record is of a task that was stopped before it could create the volume.
-        forget(state, name);
-        for record in records {
-            match record.slot {
-                Some(_) => state.remove_volume(&record.stack, name),
-                None => state.put_volume(Arc::new(Volume { is_new: true, ..Volume::clone(&record) })),
-            }
-        }
-    } else {
-        lose(state, volume);
-    }
+fn lose(state: &mut State, volume: Volume) -> Result<(), Refusal> {
+    change_node(state, volume, Transition::Lose, VolumeCopy::default())
 }
 
-/// No node is known to have its live data.
-fn lose(state: &mut State, volume: ClusterVolume) {
-    // Only a node that does not exist is refused, and this is none.
-    let _ =
-        set_holder(state, ClusterVolume { pending: None, ..volume }, NodeId::NOWHERE, VolumeCopy::default());
-}
-
-pub(super) fn without_move(state: &mut State, name: &str, at: Timestamp) -> Result<ClusterVolume, Refusal> {
-    if let Some(moving) = find(state, name)?.moving {
-        moves::abort(state, name, moving.attempt, "its data has changed its place meanwhile", at)?;
-    }
-    find(state, name)
-}
-
-/// Takes in all that one node has. `is_first`: it has not said so since the controllers were restored.
+/// Compares all that one node has with the records. `is_first` is set for the node's first report to restored controllers.
 pub(crate) fn learn(state: &mut State, node: NodeId, disks: &[DiskVolume], is_first: bool, at: Timestamp) {
-    let renamed: Vec<String> = state
-        .known_volumes()
-        .filter(|volume| volume.holder == Some(node))
-        .filter_map(|volume| match &volume.pending {
-            Some(Pending::Replace { from, .. }) => Some(from.clone()),
-            _ => None,
-        })
-        .collect();
+    // Data that the node is about to give another name.
+    let mut renamed: Vec<String> = Vec::new();
+    for volume in state.volumes().filter(|volume| volume.node() == Some(node)) {
+        if let Some(Pending::Replace { from, .. }) = volume.pending() {
+            renamed.push(from.clone());
+        }
+    }
+
     for disk in disks.iter().filter(|disk| !renamed.contains(&disk.name)) {
         // What is refused stays on its disk as it is.
-        let _ = match state.known_volume(&disk.name).cloned() {
+        let _ = match state.volume(&disk.name).cloned() {
             Some(known) if disk.is_live => learn_live(state, node, disk, &known, is_first, at),
             Some(known) => learn_copy(state, node, disk, &known, at),
             None => learn_unknown(state, node, disk, at),
         };
     }
+
     if is_first {
         learn_absent(state, node, disks);
     }
 }
 
+/// A node has live data under the name of a known volume.
 fn learn_live(
     state: &mut State,
     node: NodeId,
     disk: &DiskVolume,
-    known: &ClusterVolume,
+    known: &Volume,
     is_first: bool,
     at: Timestamp,
 ) -> Result<(), Refusal> {
-    let is_holder = known.holder == Some(node);
-    // A host from another cluster may bring a volume of the same name, so another ID counts only after a restore.
-    let is_newer = match disk.id == known.id {
-        true => disk.epoch > known.epoch,
-        false if disk.id > known.id => is_first || is_unconfirmed(state, known),
-        false => is_first && is_holder && known.pending.is_none(),
-    };
-    if is_newer {
-        let mut volume = advanced(without_move(state, &disk.name, at)?, disk);
-        volume.is_plain &= disk.is_plain;
-        if disk.is_sealed {
-            // It was leaving, and may have arrived.
-            lose(state, ClusterVolume { also_on: Some(node), ..volume });
-            return Ok(());
+    if outranks_record(state, node, disk, known, is_first) {
+        let mut volume = moves::without_move(state, &disk.name, DATA_CHANGED_PLACE, at)?;
+        catch_up(&mut volume, disk);
+        if !disk.is_plain {
+            volume.scope = Scope::Cluster;
         }
-        return set_holder(state, volume, node, VolumeCopy::default());
+
+        if disk.is_sealed {
+            // The data was leaving this node, and may have arrived on another.
+            volume.other_disks.duplicate = Some(node);
+            return lose(state, volume);
+        }
+        return found_on(state, volume, node);
     }
-    if is_holder {
+    if known.node() == Some(node) {
         return Ok(());
     }
+
     let mut volume = known.clone();
     if disk.id == known.id && disk.epoch == known.epoch {
-        volume.also_on = Some(node);
+        volume.other_disks.duplicate = Some(node);
         volume.copies.remove(&node);
     } else {
-        volume.other_data.retain(|other, _| state.node(other).is_some());
-        volume.other_data.insert(node, disk.epoch);
+        volume.other_disks.outdated.retain(|other, _| state.node(other).is_some());
+        volume.other_disks.outdated.insert(node, disk.epoch);
         if disk.id == known.id {
             volume.copies.entry(node).or_default();
         }
     }
-    state.put_cluster_volume(volume);
-    if disk.is_sealed { Ok(()) } else { follow(state, &disk.name) }
+    state.put_volume(volume);
+
+    if disk.is_sealed {
+        return Ok(());
+    }
+    follow(state, &disk.name)
 }
 
-/// Whether restored controllers have only their records to go by.
-fn is_unconfirmed(state: &State, known: &ClusterVolume) -> bool {
-    state.protection.recovery.is_some() && (known.applied == 0 || failover::is_lost(state, known))
-        || crate::volume::protection::awaited(state).any(|node| known.holder == Some(node.id))
+/// Whether live data on a disk is newer than the data that the record describes.
+fn outranks_record(state: &State, node: NodeId, disk: &DiskVolume, known: &Volume, is_first: bool) -> bool {
+    if disk.id == known.id {
+        return disk.epoch > known.epoch;
+    }
+
+    // A host from another cluster may bring a volume of the same name, so another ID counts only after a restore.
+    if disk.id > known.id {
+        return is_first || is_unconfirmed(state, known);
+    }
+    is_first && known.node() == Some(node) && known.pending().is_none()
 }
 
+/// Whether restored controllers have only their record of a volume to go by.
+fn is_unconfirmed(state: &State, known: &Volume) -> bool {
+    if state.protection.recovery.is_none() {
+        return false;
+    }
+    known.revision.applied == 0
+        || failover::is_lost(state, known)
+        || protection::awaited(state).any(|node| known.node() == Some(node.id))
+}
+
+/// A node has a copy under the name of a known volume.
 fn learn_copy(
     state: &mut State,
     node: NodeId,
     disk: &DiskVolume,
-    known: &ClusterVolume,
+    known: &Volume,
     at: Timestamp,
 ) -> Result<(), Refusal> {
-    let is_same = disk.id == known.id;
-    if is_same && disk.epoch > known.epoch {
-        let volume = advanced(without_move(state, &disk.name, at)?, disk);
-        lose(state, ClusterVolume { is_plain: false, also_on: None, ..volume });
+    let is_same_volume = disk.id == known.id;
+
+    // A copy of a later epoch proves that the live data has left the node on record.
+    if is_same_volume && disk.epoch > known.epoch {
+        let mut volume = moves::without_move(state, &disk.name, DATA_CHANGED_PLACE, at)?;
+        catch_up(&mut volume, disk);
+        volume.scope = Scope::Cluster;
+        volume.other_disks.duplicate = None;
+        lose(state, volume)?;
     }
+
     let mut volume = find(state, &disk.name)?;
-    let is_needed = is_same && is_gone(state, &volume) && disk.size.is_some() && disk.epoch == volume.epoch;
-    if volume.holder != Some(node) {
-        volume.copies.entry(node).or_default().is_wanted |= is_needed;
+    if volume.node() == Some(node) {
+        return Ok(());
     }
-    state.put_cluster_volume(volume);
+    let may_be_all_that_is_left =
+        is_same_volume && is_gone(state, &volume) && disk.size.is_some() && disk.epoch == volume.epoch;
+    let copy = volume.copies.entry(node).or_default();
+    if may_be_all_that_is_left {
+        copy.is_wanted = true;
+    }
+    state.put_volume(volume);
     Ok(())
 }
 
+/// A node has data under a name that no volume has.
 fn learn_unknown(state: &mut State, node: NodeId, disk: &DiskVolume, at: Timestamp) -> Result<(), Refusal> {
-    let removed = state.cluster_volumes.get(&disk.name);
-    if let Some(removed) = removed.filter(|removed| removed.id == disk.id && removed.epoch >= disk.epoch) {
-        let mut removed = ClusterVolume::clone(removed);
-        removed
-            .copies
-            .entry(node)
-            .or_insert(VolumeCopy { handed_over: removed.epoch, ..VolumeCopy::default() });
-        state.put_cluster_volume(removed);
+    if let Some(removed) = state.volumes.get(&disk.name)
+        && removed.id == disk.id
+        && removed.epoch >= disk.epoch
+    {
+        let mut removed = Volume::clone(removed);
+        removed.copies.entry(node).or_insert(VolumeCopy::unwanted(removed.epoch));
+        state.put_volume(removed);
         return Ok(());
     }
     if !disk.is_live {
         return Ok(());
     }
-    let is_plain = disk.is_plain || cluster::name_obstacle(state, &disk.name, &node).is_some();
-    let volume = ClusterVolume { is_plain, ..advanced(new_volume(state, &disk.name, node, at)?, disk) };
-    record_for_stack(state, &volume);
-    state.put_cluster_volume(volume);
+
+    let mut volume = create::with_new_id(state, &disk.name, node, None, at)?;
+    catch_up(&mut volume, disk);
+    if disk.is_plain || cluster::name_obstacle(state, &disk.name, &node).is_some() {
+        volume.scope = Scope::Node;
+    }
+    locate_for_stack(state, &volume);
+    state.put_volume(volume);
     Ok(())
 }
 
-/// What the records put on a node, and its disk does not have.
+/// Marks the volumes as lost that the records put on a node, and that its disk does not have.
 fn learn_absent(state: &mut State, node: NodeId, disks: &[DiskVolume]) {
     let disks: BTreeMap<&str, &DiskVolume> = disks.iter().map(|disk| (disk.name.as_str(), disk)).collect();
-    for known in state.known_volumes().cloned().collect::<Vec<_>>() {
+    let on_record: Vec<Arc<Volume>> =
+        state.volumes().filter(|volume| volume.node() == Some(node)).cloned().collect();
+
+    for known in on_record {
         let live = disks.get(known.name.as_str()).filter(|disk| disk.id == known.id && disk.is_live);
-        let is_absent = match known.pending {
+        let is_absent = match known.pending() {
             None => live.is_none_or(|disk| disk.is_sealed),
             Some(Pending::Replace { .. }) => live.is_none(),
             Some(_) => false,
         };
-        if known.holder == Some(node) && is_absent {
-            // Data that was leaving counts again once all nodes have said that it arrived nowhere.
-            let also_on = live.map(|_| node).or(known.also_on);
-            lose(state, ClusterVolume { also_on, ..ClusterVolume::clone(&known) });
+        if !is_absent {
+            continue;
         }
+
+        // Data that was leaving counts again once all nodes have said that it arrived nowhere.
+        let mut volume = Volume::clone(&known);
+        if live.is_some() {
+            volume.other_disks.duplicate = Some(node);
+        }
+        // Only a removed volume cannot be lost.
+        let _ = lose(state, volume);
     }
 }
 
-/// The record in the epoch of a disk. Copies say again what they have.
-fn advanced(mut volume: ClusterVolume, disk: &DiskVolume) -> ClusterVolume {
+/// Brings a record to the ID and epoch of a disk.
+fn catch_up(volume: &mut Volume, disk: &DiskVolume) {
     if volume.id != disk.id {
-        volume.last_backup = None;
+        volume.backups.last = None;
         volume.trash_before_epoch = 0;
-        // Those may have an earlier epoch of this one.
-        for node in volume.other_data.keys() {
+        // What seemed to be another volume's data may be an earlier epoch of this one.
+        for node in volume.other_disks.outdated.keys() {
             volume.copies.entry(*node).or_default();
         }
     }
-    volume.copies.values_mut().for_each(|copy| copy.snapshot.clear());
+
+    volume.id = disk.id;
+    volume.epoch = disk.epoch;
     volume.options.size = volume.options.size.max(disk.size);
     volume.labels.extend(disk.labels.clone());
-    ClusterVolume { id: disk.id, epoch: disk.epoch, pending: None, ..volume }
+    outdate_copies(volume);
 }
 
-/// Lets the stack that its labels name find a volume, unless that has data of this name elsewhere.
-pub(super) fn record_for_stack(state: &mut State, volume: &ClusterVolume) {
+/// Lets the stack that a volume's labels name find it, unless that stack has data of this name elsewhere.
+pub(super) fn locate_for_stack(state: &mut State, volume: &Volume) {
     let Some(stack) = volume.labels.get(STACK_LABEL) else { return };
-    let known = state.volume(stack, &volume.name);
-    if known.is_some_and(|known| {
-        !known.is_new && (known.nodes.is_empty() || known.nodes.keys().any(|id| state.node(id).is_some()))
-    }) {
-        return;
+    let mut location = volume.location(stack);
+
+    if let Some(known) = state.location(stack, &volume.name) {
+        let is_on_some_node = known.nodes.is_empty() || known.nodes.keys().any(|id| state.node(id).is_some());
+        if !known.is_new && is_on_some_node {
+            return;
+        }
+        location.epoch = known.epoch + 1;
     }
-    let slot = volume.labels.get(SLOT_LABEL).and_then(|label| {
-        let (service, slot) = label.split_once(':')?.0.rsplit_once('.')?;
-        Some((service.to_owned(), slot.parse().ok()?))
-    });
-    let epoch = known.map_or(1, |known| known.epoch + 1);
-    state.put_volume(Arc::new(Volume { slot, epoch, ..volume.placement(stack) }));
+
+    location.slot = volume.labels.get(SLOT_LABEL).and_then(|label| parse_slot(label));
+    state.put_location(Arc::new(location));
+}
+
+/// The service and the slot in an anonymous volume's label, such as `shop_db.1:/var/lib/mysql`.
+fn parse_slot(label: &str) -> Option<(String, u32)> {
+    let (task, _target) = label.split_once(':')?;
+    let (service, slot) = task.rsplit_once('.')?;
+    Some((service.to_owned(), slot.parse().ok()?))
 }

@@ -1,75 +1,121 @@
-//! The end of a volume. Its record stays until its nodes have moved their data to the trash.
+//! The end of a volume. Its record stays until its nodes have moved their data to the trash, or deleted it.
 
 use std::collections::BTreeSet;
 
 use container_spec::mount::backup::GRACE_PERIOD;
 use container_spec::mount::cluster::Options;
 
-use super::{find, moves, records_of};
-use crate::object::cluster_volume::{ClusterVolume, VolumeCopy};
+use super::{find, locations_of, moves, refusal};
+use crate::object::Volume;
 use crate::object::protection::RemovedVolume;
+use crate::object::volume::{Permitted, VolumeCopy};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::apply::drop_record;
-use crate::volume::cluster;
+use crate::volume::{cluster, protection};
 
-pub(super) fn remove(state: &mut State, name: &str, at: Timestamp) -> Result<(), Refusal> {
-    let volume = find(state, name)?;
-    let tasks = cluster::tasks_with(state, name).filter(|task| task.holds_resources());
-    let is_lost = volume.holder.is_none_or(|holder| state.node(&holder).is_none());
-    let services = cluster::services_with(state, name).into_iter().filter(|_| !is_lost && !volume.is_new());
-    let users: BTreeSet<String> = tasks.map(|task| task.spec.service_name.clone()).chain(services).collect();
-    if !users.is_empty() {
-        let by = users.into_iter().map(|service| format!("service {service}")).collect();
-        return Err(Refusal::InUse { object: format!("volume {name}"), by });
-    }
-    if let Some(moving) = &volume.moving {
-        moves::abort(state, name, moving.attempt, "a volume was removed", at)?;
-    }
+/// What the node of a removed volume does with the live data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LiveData {
+    /// The data goes to the node's trash.
+    Trash,
+    /// The data stays under another name, until a user removes it.
+    SetAside,
+}
+
+/// Removes a volume that nothing uses. Its nodes move their data to the trash.
+pub(super) fn move_to_trash(
+    state: &mut State,
+    name: &str,
+    permitted: Permitted,
+    at: Timestamp,
+) -> Result<(), Refusal> {
+    check_unused(state, &find(state, name)?)?;
+    let volume = moves::without_move(state, name, "a volume was removed", at)?;
+
+    // A volume that leaves the trash gets its options back.
     if volume.options != Options::default() && state.records_disks() {
         let removed = &mut state.protection_mut().removed;
         removed.retain(|_, earlier| at.since(earlier.at) < 2 * GRACE_PERIOD);
         removed.insert(name.to_owned(), RemovedVolume { at, options: volume.options.clone() });
     }
-    let epoch = volume.epoch;
-    erase(state, volume, epoch);
-    Ok(())
+
+    retire(state, volume, LiveData::Trash, permitted)
 }
 
-/// Leaves only what nodes need to get rid of their data. The holder gives up that of the epoch `handed_over`.
-pub(crate) fn erase(state: &mut State, volume: ClusterVolume, handed_over: u64) {
-    for record in records_of(state, &volume) {
-        drop_record(state, &record);
-    }
-    let ClusterVolume { name, id, epoch, holder, also_on, mut copies, is_plain, .. } = volume;
-    crate::volume::protection::needs_no_restore(state, &name);
-    copies
-        .values_mut()
-        .for_each(|copy| *copy = VolumeCopy { handed_over: copy.handed_over, ..VolumeCopy::default() });
-    let holders = holder.into_iter().chain(also_on).filter(|holder| state.node(holder).is_some());
-    copies.extend(holders.map(|holder| (holder, VolumeCopy { handed_over, ..VolumeCopy::default() })));
-    state.put_cluster_volume(ClusterVolume {
-        name,
-        id,
-        epoch,
-        copies,
-        is_plain,
-        trash_before_epoch: epoch + 1,
-        ..ClusterVolume::default()
-    });
-}
+/// Removes a volume that nothing uses. Its nodes delete their data at once.
+pub(super) fn purge(
+    state: &mut State,
+    name: &str,
+    permitted: Permitted,
+    at: Timestamp,
+) -> Result<(), Refusal> {
+    move_to_trash(state, name, permitted, at)?;
 
-pub(super) fn purge(state: &mut State, name: &str, at: Timestamp) -> Result<(), Refusal> {
-    remove(state, name, at)?;
-    if let Some(removed) = state.cluster_volumes.get(name) {
-        state.put_cluster_volume(ClusterVolume { trash_before_epoch: 0, ..ClusterVolume::clone(removed) });
+    if let Some(removed) = state.volumes.get(name) {
+        let mut removed = Volume::clone(removed);
+        removed.trash_before_epoch = 0;
+        state.put_volume(removed);
     }
     Ok(())
 }
 
-/// Drops the record, and leaves all disks as they are.
+fn check_unused(state: &State, volume: &Volume) -> Result<(), Refusal> {
+    let tasks = cluster::tasks_with(state, &volume.name).filter(|task| task.holds_resources());
+    let mut users: BTreeSet<String> = tasks.map(|task| task.spec.service_name.clone()).collect();
+
+    // A service uses its volume also while it has no task, unless the volume has no data that it could miss.
+    if !cluster::is_gone(state, volume) && !volume.is_new() {
+        users.extend(cluster::services_with(state, &volume.name));
+    }
+
+    if users.is_empty() {
+        return Ok(());
+    }
+    let by = users.into_iter().map(|service| format!("service {service}")).collect();
+    Err(Refusal::InUse { object: format!("volume {}", volume.name), by })
+}
+
+/// Ends a volume, whoever uses it. Its name is free for a new one, and all nodes that have data of it get rid of that.
+pub(crate) fn retire(
+    state: &mut State,
+    volume: Volume,
+    live_data: LiveData,
+    permitted: Permitted,
+) -> Result<(), Refusal> {
+    let name = volume.name.clone();
+    let locations = locations_of(state, &volume);
+    let nodes_with_live_data = [volume.node(), volume.other_disks.duplicate];
+    let mut removed = volume.into_removed(permitted).map_err(|error| refusal(&name, error))?;
+
+    removed.trash_before_epoch = removed.epoch + 1;
+    for copy in removed.copies.values_mut() {
+        *copy = VolumeCopy::unwanted(copy.handed_over);
+    }
+    let handed_over = match live_data {
+        LiveData::Trash => removed.epoch,
+        LiveData::SetAside => 0,
+    };
+    for node in nodes_with_live_data.into_iter().flatten() {
+        if state.node(&node).is_some() {
+            removed.copies.insert(node, VolumeCopy::unwanted(handed_over));
+        }
+    }
+
+    for location in locations {
+        drop_record(state, &location);
+    }
+    protection::needs_no_restore(state, &name);
+    state.put_volume(removed);
+    Ok(())
+}
+
+/// Drops a volume's record, and leaves all disks as they are.
 pub(crate) fn forget(state: &mut State, name: &str) {
-    crate::volume::protection::needs_no_restore(state, name);
-    state.put_cluster_volume(ClusterVolume { name: name.to_owned(), ..ClusterVolume::default() });
+    protection::needs_no_restore(state, name);
+
+    let mut nothing = Volume::default();
+    name.clone_into(&mut nothing.name);
+    state.put_volume(nothing);
 }

@@ -1,0 +1,238 @@
+//! What each change of a volume allows its nodes to do with their data.
+
+use std::time::Duration;
+
+use data_gate::Permit;
+
+use super::*;
+use crate::command::{Command, Replacement, VolumeNews, VolumeReport};
+use crate::history::{self, Record};
+use crate::ids::Ids;
+use crate::object::protection::DiskVolume;
+use crate::object::volume::{MoveLimits, Permitted, VolumeState};
+use crate::object::{NodeDescription, Role as TokenRole};
+use crate::volume::cluster::{Role, role};
+use crate::{GENERATION, Subnet};
+
+const NOW: Timestamp = Timestamp(5_000);
+
+/// Two nodes, and the volume `db` on the first.
+struct Fixture {
+    state: State,
+    one: NodeId,
+    two: NodeId,
+    records: Vec<Record>,
+}
+
+#[expect(clippy::disallowed_methods, reason = "the tests are the user")]
+fn permitted() -> Permitted {
+    Permit::for_command(data_gate::Command::Remove).into()
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let mut ids = Ids::new(1);
+        let mut fixture = Self { state: State::new(), one: ids.node(), two: ids.node(), records: Vec::new() };
+        fixture.must(Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at: NOW });
+        let pools = vec!["10.64.0.0/16".parse::<Subnet>().unwrap().into()];
+        let spec = crate::NetworkSpec { name: crate::INGRESS.into(), pools, ..Default::default() };
+        fixture.must(Command::CreateNetwork { id: ids.network(), spec, at: NOW });
+        let expires = Timestamp(u64::MAX);
+        fixture.must(Command::CreateToken { hash: "token".into(), role: TokenRole::Agent, expires, at: NOW });
+
+        for (id, name) in [(fixture.one, "one"), (fixture.two, "two")] {
+            fixture.must(Command::AdmitNode { id, name: name.into(), token_hash: "token".into(), at: NOW });
+            let description = NodeDescription { agent_generation: GENERATION, ..Default::default() };
+            fixture.must(Command::RegisterNode { id, description, at: NOW });
+        }
+
+        fixture.change(VolumeChange::Create {
+            name: "db".into(),
+            node: fixture.one,
+            labels: BTreeMap::new(),
+            options: Options::default(),
+            pending: Pending::Create(None),
+        });
+        fixture.report(fixture.one, VolumeNews::Held { revision: 1 });
+        fixture
+    }
+
+    #[expect(clippy::needless_pass_by_value, reason = "the callers build it in place")]
+    fn must(&mut self, command: Command) {
+        let events = history::apply(&mut self.state, &command, &mut self.records);
+        assert!(!matches!(events.first(), Some(Event::Refused(_))), "{events:?}");
+    }
+
+    fn change(&mut self, change: VolumeChange) {
+        self.must(Command::ChangeVolume { change: Box::new(change), at: NOW });
+    }
+
+    fn report(&mut self, node: NodeId, news: VolumeNews) {
+        let Volume { id, epoch, .. } = self.db();
+        let report = VolumeReport { name: "db".into(), id, epoch, news, error: String::new() };
+        self.change(VolumeChange::Report { node, reports: vec![report] });
+    }
+
+    fn db(&self) -> Volume {
+        Volume::clone(&self.state.volumes["db"])
+    }
+
+    fn role(&self, node: NodeId) -> Option<Role> {
+        role(&self.state, &self.db(), &node)
+    }
+
+    fn last_undo(&self) -> Option<&str> {
+        self.records.last()?.attributes.get("undo").map(String::as_str)
+    }
+
+    /// Takes a move to the second node as far as its last step.
+    fn stop_for_move(&mut self) -> u64 {
+        let limits = MoveLimits::default();
+        let volumes = vec!["db".into()];
+        self.change(VolumeChange::StartMove {
+            volumes,
+            from: self.one,
+            to: self.two,
+            limits,
+            is_drain: false,
+        });
+
+        let attempt = self.db().serial;
+        self.report(self.two, VolumeNews::Precopied { attempt });
+        self.change(VolumeChange::FinishMove { name: "db".into(), attempt });
+        attempt
+    }
+
+    fn replacement(&self, from: &str, name: &str, replaces: u64) -> VolumeChange {
+        let volume = DiskVolume { name: name.into(), ..DiskVolume::default() };
+        let from = from.into();
+        VolumeChange::Replace(vec![Replacement {
+            node: self.one,
+            from,
+            volume,
+            replaces,
+            permitted: permitted(),
+        }])
+    }
+}
+
+#[test]
+fn a_removed_volume_goes_to_the_trash_and_its_event_says_how_to_get_it_back() {
+    let mut fixture = Fixture::new();
+    fixture.change(VolumeChange::Remove { name: "db".into(), permitted: permitted() });
+
+    let removed = fixture.db();
+    assert!(removed.is_removed() && removed.trash_before_epoch > removed.epoch);
+    assert_eq!(fixture.role(fixture.one), Some(Role::Remove));
+    assert_eq!(fixture.last_undo(), Some("ctl volume undelete db"));
+
+    fixture.report(fixture.one, VolumeNews::Cleaned);
+    assert!(fixture.state.volumes.is_empty());
+}
+
+#[test]
+fn a_purged_volume_skips_the_trash_and_its_event_promises_no_undo() {
+    let mut fixture = Fixture::new();
+    fixture.change(VolumeChange::Purge { name: "db".into(), permitted: permitted() });
+
+    assert_eq!(fixture.db().trash_before_epoch, 0);
+    assert_eq!(fixture.records.last().unwrap().cause, "it skips the trash");
+    assert_eq!(fixture.last_undo(), None);
+}
+
+#[test]
+fn the_source_of_a_move_keeps_its_data_until_the_target_has_confirmed_its_own() {
+    let mut fixture = Fixture::new();
+    let attempt = fixture.stop_for_move();
+    fixture.report(fixture.two, VolumeNews::Synced { attempt, snapshot: String::new() });
+
+    assert_eq!(fixture.db().node(), Some(fixture.two));
+    assert_eq!(fixture.role(fixture.one), None);
+
+    fixture.report(fixture.two, VolumeNews::Held { revision: 1 });
+    assert_eq!(fixture.role(fixture.one), Some(Role::Remove));
+    assert_eq!(fixture.db().copies[&fixture.one].handed_over, 1);
+}
+
+#[test]
+fn a_target_that_synced_before_the_tasks_ran_again_does_not_get_the_volume() {
+    let mut fixture = Fixture::new();
+    let attempt = fixture.stop_for_move();
+    fixture.change(VolumeChange::InterruptMove { name: "db".into(), attempt });
+    fixture.report(fixture.two, VolumeNews::Precopied { attempt: attempt + 1 });
+    fixture.change(VolumeChange::FinishMove { name: "db".into(), attempt: attempt + 1 });
+
+    fixture.report(fixture.two, VolumeNews::Synced { attempt, snapshot: String::new() });
+    assert_eq!(fixture.db().node(), Some(fixture.one));
+}
+
+#[test]
+fn a_volume_that_its_node_lacks_is_lost_and_no_node_may_delete_what_is_left() {
+    let mut fixture = Fixture::new();
+    fixture.change(VolumeChange::PlaceCopies {
+        name: "db".into(),
+        group: Vec::new(),
+        nodes: vec![fixture.two],
+    });
+    fixture.report(fixture.one, VolumeNews::Missing);
+
+    assert_eq!(*fixture.db().state(), VolumeState::Lost);
+    assert_eq!([fixture.one, fixture.two].map(|node| fixture.role(node)), [None, Some(Role::Copy)]);
+}
+
+#[test]
+fn only_its_own_node_can_report_a_volume_as_missing() {
+    let mut fixture = Fixture::new();
+    fixture.report(fixture.two, VolumeNews::Missing);
+    assert_eq!(*fixture.db().state(), VolumeState::Ready { node: fixture.one });
+}
+
+#[test]
+fn after_a_failover_the_old_node_sets_its_data_aside() {
+    let mut fixture = Fixture::new();
+    let Fixture { one, two, .. } = fixture;
+    fixture.change(VolumeChange::PlaceCopies { name: "db".into(), group: Vec::new(), nodes: vec![two] });
+    fixture.report(two, VolumeNews::Copied { snapshot: "1".into(), age: Duration::ZERO });
+    let mut failing = fixture.db();
+    failing.error = "input/output error".into();
+    fixture.state.put_volume(failing);
+
+    fixture.change(VolumeChange::Fence { volumes: vec!["db".into()], from: one, to: Some(two) });
+    let volumes = vec![("db".into(), fixture.db().serial)];
+    fixture.change(VolumeChange::FailOver { volumes, to: two, permitted: permitted() });
+
+    assert_eq!((fixture.db().node(), fixture.db().copies[&one].handed_over), (Some(two), 0));
+    assert_eq!(fixture.last_undo(), Some("ctl volume rename --replace --node one db.kept-5-1 db"));
+}
+
+#[test]
+fn a_restore_sends_the_old_data_to_the_trash_unless_the_volume_has_changed_meanwhile() {
+    let mut fixture = Fixture::new();
+    let restore = fixture.replacement("staged", "db", 1);
+    fixture.change(restore.clone());
+
+    let restored = fixture.db();
+    assert!(restored.stops_tasks() && restored.trash_before_epoch == 2 && restored.epoch > 1);
+    command(&mut fixture.state, &restore, NOW).unwrap_err();
+}
+
+#[test]
+fn a_renamed_volume_keeps_its_id_and_its_node_keeps_the_data() {
+    let mut fixture = Fixture::new();
+    let id = fixture.db().id;
+    fixture.change(fixture.replacement("db", "store", 0));
+
+    assert_eq!(fixture.state.volume("store").unwrap().id, id);
+    assert!(!fixture.state.volumes.contains_key("db"));
+    let removal = fixture.records.iter().find(|record| record.action == "remove").unwrap();
+    assert_eq!(removal.attributes["undo"], "ctl volume rename store db");
+}
+
+#[test]
+fn the_log_stores_no_permit_so_that_older_controllers_read_it() {
+    let change = VolumeChange::Remove { name: "db".into(), permitted: permitted() };
+    let stored = r#"{"remove":{"name":"db"}}"#;
+
+    assert_eq!(serde_json::to_string(&change).unwrap(), stored);
+    assert_eq!(serde_json::from_str::<VolumeChange>(stored).unwrap(), change);
+}
