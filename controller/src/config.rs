@@ -42,7 +42,7 @@ pub enum Command {
     /// Turn this controller into a single-controller cluster after quorum is permanently lost; the controller
     /// must be stopped
     Recover(Recover),
-    /// Restore a backup from `ctl cluster backup` into an empty data directory
+    /// Restore the cluster's state from a backup of `ctl backup create` into an empty data directory
     Restore(Restore),
     /// Unlock a controller that is waiting for the unlock key; prompts for the key or reads it from standard
     /// input

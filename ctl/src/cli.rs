@@ -244,7 +244,7 @@ pub enum Command {
     /// Manage the rules for which images may run
     #[command(subcommand)]
     Trust(cmd::trust::Command),
-    /// Back up the whole cluster: its state, images and volumes
+    /// Back up and restore the cluster, a stack or a volume
     #[command(subcommand)]
     Backup(cmd::backup::Command),
     /// Watch and manage the cluster in the terminal, or list a container's processes

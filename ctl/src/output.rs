@@ -78,6 +78,18 @@ pub fn result<T: Serialize>(format: Format, text: &str, value: &T) {
     }
 }
 
+/// As [`result`], for a text of several lines. A line break within one of them is users' text, and is not obeyed.
+pub fn result_lines<T: Serialize>(format: Format, lines: &[impl AsRef<str>], value: &T) {
+    match format {
+        Format::Json => json(value),
+        Format::Table => {
+            for text in lines {
+                line(&rows::printable(text.as_ref()));
+            }
+        }
+    }
+}
+
 /// Prints a line of data. That nobody reads on is no error of ours; whatever else keeps data back, [`lost`] tells.
 pub fn line(text: &str) {
     // A failure is recorded for `lost`.

@@ -22,15 +22,30 @@ async function trash(tab) {
 
 async function stack(tab) {
   await tab.go("/stacks/bank");
-  await tab.act("Back up stack", "stack backup bank");
-  sh("rm orders");
-  await tab.act("Restore stack", "stack restore bank");
-  await reads("bank_db.1", "/data/orders", "spoilt");
+  await tab.follow("main a", "Backups");
+  await tab.act("Create backup", "backup create --stack bank");
+  await tab.sees("td", "bank_data@");
+  await tab.audit();
+  await tab.act("Verify", "backup verify --stack bank");
+  await tab.plan("Restore", "backup restore --stack bank");
+  await tab.sees(".plan", "The present data of bank_data goes to the trash");
+  await tab.page.click("#cancel");
+}
+
+async function cluster(tab) {
   ctl(`backup enable ${resolve("all")} --secret-file keys`);
   await tab.go("/backups");
-  await tab.act("Back up cluster", "backup create");
+  await tab.act("Create backup", "backup create");
   await tab.sees(".summary div", /Last backup.*(ago|now)/);
+  await tab.sees("td", "state and images");
   await tab.audit();
+  await tab.act("Verify", "backup verify");
+  sh("rm orders");
+  await tab.find("td button", "Restore").click();
+  await tab.sees("#action .command", "backup restore --at");
+  await tab.sees(".plan", "The tasks of bank_db stop");
+  await tab.confirm();
+  await reads("bank_db.1", "/data/orders", "spoilt");
 }
 
 async function files(admin) {
@@ -112,8 +127,9 @@ await run(async () => {
   await restoreBackup(tab, "bank");
   await tab.audit();
   await trash(tab);
+  await stack(tab);
+  await cluster(tab);
   if (isThorough) {
-    await stack(tab);
     // Early enough for the nodes to renew their leases with it.
     ctl("cluster update --lost-after 15s");
   }

@@ -33,10 +33,10 @@ export async function restoreBackup(tab, stack) {
   const write = (text) => ctl(`exec ${stack}_db.1 sh -c`, `printf ${text} >/data/orders`);
   write("precious");
   await tab.go(`/backups/${stack}_data`);
-  await tab.act("Back up", `volume backup ${stack}_data`);
+  await tab.act("Create backup", `backup create --volume ${stack}_data`);
   write("spoilt");
   await tab.go(`/backups/${stack}_data`);
-  await tab.plan("Restore", `volume restore ${stack}_data@`);
+  await tab.plan("Restore", `backup restore --volume ${stack}_data`);
   await tab.sees(".plan", `The tasks of ${stack}_db stop`);
   await tab.audit();
   await tab.confirm();

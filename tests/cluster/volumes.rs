@@ -1,6 +1,7 @@
 //! Cluster volumes, on three nodes and from a machine without an agent: moves, copies, failovers, backups and plugins.
 //! `ROADSTEAD_ROUNDS` repeats the moves and the power cuts so often.
 
+mod backup_commands;
 mod backups;
 mod containers;
 mod drill;

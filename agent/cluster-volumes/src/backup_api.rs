@@ -158,6 +158,15 @@ impl NodeBackups for ClusterVolumes {
         Ok(Response::new(self.list_repository(request.into_inner()).await?))
     }
 
+    async fn verify_repository(
+        &self,
+        request: Request<v1::AssignedBackup>,
+    ) -> Reply<v1::VerifyBackupsResponse> {
+        let repository = self.repository_of(request.get_ref())?.open(false).await.map_err(Fault::from)?;
+        repository.verify().await.map_err(Fault::from)?;
+        Ok(Response::new(v1::VerifyBackupsResponse {}))
+    }
+
     async fn change_repository_key(
         &self,
         request: Request<v1::ChangeRepositoryKeyRequest>,

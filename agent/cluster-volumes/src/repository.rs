@@ -21,6 +21,7 @@ pub(crate) fn shown(backup: &Backup) -> Snapshot {
         volume_id: backup.owner.strip_prefix(OWNER_PREFIX).and_then(|id| id.parse().ok()).unwrap_or_default(),
         is_restored: backup.is_restored(),
         is_of_set: backup.instant_ms().is_some(),
+        size_bytes: backup.summary.size_bytes,
     }
 }
 

@@ -48,6 +48,16 @@ pub struct Backup {
     pub owner: String,
     #[serde(default)]
     tags: Vec<String>,
+    #[serde(default)]
+    pub summary: Summary,
+}
+
+/// What restic records about a backup since version 0.17. It is all zeros for a backup of an older restic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+pub struct Summary {
+    /// The size of all files, before deduplication and compression.
+    #[serde(default, rename = "total_bytes_processed")]
+    pub size_bytes: u64,
 }
 
 impl Backup {

@@ -190,7 +190,7 @@ fn install(data_dir: &Path, saved: Saved, change: ProtectionChange) -> Result<Re
     write_new_log(data_dir, state, None, term, index, change)
 }
 
-/// The last backup of a directory by name, and so by time, as `ctl cluster backup` names them.
+/// The last backup of a directory by name, and so by time, as `ctl backup create --state-only` names them.
 fn newest(directory: &Path) -> io::Result<PathBuf> {
     let entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
     let backups = entries

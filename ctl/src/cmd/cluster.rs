@@ -1,6 +1,6 @@
 //! `ctl cluster`: what the cluster is, and tokens to join it.
 
-mod backup;
+pub(super) mod backup;
 pub(super) mod certificates;
 mod encryption;
 mod floating;
@@ -23,7 +23,7 @@ use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::{self, Format, Row, time};
 
-/// Manage the cluster: settings, join tokens, backups and certificates
+/// Manage the cluster: settings, join tokens and certificates
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Create a cluster with this host as its manager, and make it the current context
@@ -38,7 +38,8 @@ pub enum Command {
     },
     /// Show information about the cluster
     Info,
-    /// Back up the cluster's state and keys to an encrypted file
+    /// The old spelling of `ctl backup create --state-only --file`
+    #[command(hide = true)]
     Backup(backup::Args),
     /// Create a join token for an agent or a controller
     Token {
@@ -207,7 +208,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Unlock => lock::unlock(global).await?,
         Command::Join(args) => return membership::join(global, args).await,
         Command::Leave { force } => membership::leave(global, force).await?,
-        Command::Backup(args) => backup::run(global, args).await?,
+        Command::Backup(args) => _ = backup::run(global, args).await?,
         Command::RenewCertificates(args) => certificates::renew(global, args).await?,
         Command::FloatingAddress => floating::show(global).await?,
         Command::Root => rotation::show(global).await?,

@@ -23,7 +23,8 @@ use crate::global::Global;
 /// Manage stacks: applications deployed from Compose files
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Back up all volumes of a stack at one instant
+    /// The old spelling of `ctl backup create --stack`
+    #[command(hide = true)]
     Backup(backup::Args),
     /// Stop the deploy that is in progress and roll it back
     Cancel(rollback::CancelArgs),
@@ -49,7 +50,8 @@ pub enum Command {
     Plan(deploy::Source),
     /// List the tasks of a stack
     Ps(list::PsArgs),
-    /// Return all volumes of a stack to their backups
+    /// The old spelling of `ctl backup restore --yes --stack`
+    #[command(hide = true)]
     Restore(backup::RestoreArgs),
     /// List the revisions of a stack: what changed, when and by whom
     #[command(visible_alias = "history")]

@@ -40,7 +40,7 @@ pub enum Command {
     Ls(list::Args),
     /// Show details of volumes as JSON
     Inspect(inspect::Args),
-    /// Remove volumes; those of stacks and of the cluster stay in the trash for a day
+    /// Remove volumes; those that the cluster manages stay in the trash for a day
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
     /// Remove unused anonymous volumes
@@ -59,23 +59,26 @@ pub enum Command {
     Export(export::Args),
     /// Move a volume and its tasks to another node
     Move(moving::Args),
-    /// Make a node's volume a cluster volume
+    /// Hand a volume that only its node knows to the cluster, so that tasks follow it
     Adopt(adopt::Args),
     /// Replace a volume whose node is lost by its newest copy
     Failover(failover::Args),
-    /// Grow a cluster volume while it is in use
+    /// Grow a volume while it is in use
     Resize(resize::Args),
-    /// Take a snapshot of a cluster volume, or list or remove snapshots
+    /// Take a snapshot of a volume, or list or remove snapshots
     Snapshot(snapshot::Args),
-    /// List the snapshots and backups of a cluster volume (snapshot ls)
+    /// The old spelling of `ctl volume snapshot ls`
+    #[command(hide = true)]
     Snapshots(snapshot::ListArgs),
-    /// Create a cluster volume with the data of another
+    /// Create a volume with the data of another
     Clone(restore::CloneArgs),
-    /// Return a volume to a snapshot or a backup
+    /// Return a volume to a snapshot
     Restore(restore::Args),
-    /// Back up a cluster volume now
+    /// The old spelling of `ctl backup create --volume`
+    #[command(hide = true)]
     Backup(snapshot::Name),
-    /// Read and check all backups of a cluster volume
+    /// The old spelling of `ctl backup verify --volume`
+    #[command(hide = true)]
     Verify(snapshot::Name),
 }
 

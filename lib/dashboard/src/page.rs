@@ -75,8 +75,11 @@ pub(crate) async fn render(view: &View) -> Result<Page> {
         ("volumes", name) => volumes::show(view, name).boxed(),
         ("files", volume) => files::show(view, volume).boxed(),
         ("trash", "") => volumes::trash(view).boxed(),
-        ("backups", "") => backups::list(view).boxed(),
-        ("backups", volume) => backups::show(view, volume).boxed(),
+        ("backups", "") => match view.url.get("stack") {
+            "" => backups::of_cluster(view).boxed(),
+            stack => backups::of_stack(view, stack).boxed(),
+        },
+        ("backups", volume) => backups::of_volume(view, volume).boxed(),
         ("secrets", "") => secrets::list(view).boxed(),
         ("registry", "") => registry::list(view).boxed(),
         ("registry", name) => registry::show(view, name).boxed(),

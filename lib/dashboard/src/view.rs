@@ -18,6 +18,7 @@ use proto::v1::usage_client::UsageClient;
 use proto::v1::{self, UsageKind};
 use tokio::time::Instant;
 use tonic::{Code, Status};
+use views::backup::Scope;
 
 use crate::url::Url;
 use crate::{Connection, Result, Transport, format};
@@ -123,6 +124,11 @@ impl View {
         self.status.as_ref().is_ok_and(|status| status.is_stale)
     }
 
+    /// Whether the user is restricted to some stacks.
+    pub(crate) fn is_of_team(&self) -> bool {
+        self.user.as_ref().is_some_and(|user| views::user::stacks(user).is_some())
+    }
+
     pub(crate) fn findings(&self) -> &[v1::Finding] {
         self.status.as_ref().map_or(&[], |status| &status.findings)
     }
@@ -202,7 +208,7 @@ impl View {
         Ok(client.list_routes(v1::ListRoutesRequest::default()).await?.into_inner().routes)
     }
 
-    /// Cluster volumes, and those of stacks that are on one node.
+    /// The volumes that the cluster manages.
     pub(crate) async fn volumes(&self) -> Result<Vec<v1::ClusterVolume>> {
         let mut client =
             ClusterVolumesClient::new(self.cluster.clone()).max_decoding_message_size(MAX_RESPONSE_BYTES);
@@ -211,6 +217,19 @@ impl View {
             .await?
             .into_inner()
             .volumes)
+    }
+
+    /// The volumes of the cluster, of a stack, or one volume.
+    pub(crate) async fn volumes_in(&self, scope: &Scope) -> Result<Vec<v1::ClusterVolume>> {
+        let mut records = Vec::new();
+        if matches!(scope, Scope::Stack(_)) {
+            let request = v1::ListStackVolumesRequest::default();
+            records = self.stacks().list_stack_volumes(request).await?.into_inner().volumes;
+        }
+
+        let mut volumes = self.volumes().await?;
+        volumes.retain(|volume| scope.contains(volume, &records));
+        Ok(volumes)
     }
 
     pub(crate) async fn volume(&self, name: &str) -> Result<v1::ClusterVolume> {

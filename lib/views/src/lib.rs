@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use port::ports;
 
+pub mod backup;
 mod cluster;
 mod container;
 mod explain;

@@ -245,7 +245,7 @@ fn span(ms: u64) -> String {
     time::age(1, ms.saturating_add(1))
 }
 
-/// A snapshot or a backup of a cluster volume.
+/// A snapshot or a backup of a volume.
 #[derive(Debug, Serialize)]
 pub struct SnapshotRow {
     name: String,

@@ -41,6 +41,10 @@ fn a_team_builds_deploys_enters_restores_and_removes_its_stack() {
         shell.run("echo precious >orders; as team cp orders shop_web.1:/data/; as team stack backup shop");
         shell.run("as team exec shop_web.1 busybox rm /data/orders; as team stack restore shop");
         shell.until("as team exec shop_web.1 cat /data/orders", "precious");
+        shell.run("as team backup create --stack shop; as team exec shop_web.1 busybox rm /data/orders");
+        shell.says("as team backup ls", "shop_data@");
+        shell.run("as team backup verify --stack shop; as team backup restore --yes --stack shop");
+        shell.until("as team exec shop_web.1 cat /data/orders", "precious");
         shell.run("as team stack rm --volumes --force shop; as team volume undelete --stack shop; as team deploy --yes");
         shell.says("as team exec shop_web.1 cat /data/orders", "precious");
         assert_eq!(

@@ -127,8 +127,8 @@ fn after_a_node_is_reinstalled_status_advises_what_loses_least() {
         app.deploy(&file(&format!("{{x-backup: {{to: {}/store, secret: keys}}}}", app.root().display())));
         app.ctl("volume backup app_data");
         app.reinstall(app.holder("app_data"));
-        app.laptop.wait_for_output("status", "ctl volume restore app_data");
-        app.ctl("volume restore app_data");
+        app.laptop.wait_for_output("status", "ctl backup restore --volume app_data");
+        app.ctl("backup restore --volume app_data --yes");
         assert_eq!(app.rows(), "monday");
     });
 }

@@ -54,7 +54,7 @@ pub(crate) fn check(report: &mut Report<'_>) {
         if let Some(problem) = problems::of_backup(state, volume, report.now) {
             report.add(Finding {
                 summary: format!("volume {name}: {problem}"),
-                command: format!("ctl volume backup {name}"),
+                command: format!("ctl backup create --volume {name}"),
                 is_symptom: is_holder_down,
                 ..warning("backup", "volume", name)
             });

@@ -4,6 +4,7 @@ mod password;
 pub mod plan;
 mod policy;
 mod restore;
+mod state;
 
 use controller_api::error::ApiError;
 use controller_base::caller::Caller;
@@ -81,6 +82,22 @@ impl Backups for Context {
 
     async fn restore(&self, request: Request<v1::RestoreRequest>) -> Reply<v1::RestoreResponse> {
         Ok(Response::new(restore::restore(self, &self.caller(&request)?, request.into_inner()).await?))
+    }
+
+    async fn list_state_backups(
+        &self,
+        _: Request<v1::ListStateBackupsRequest>,
+    ) -> Reply<v1::ListBackupsResponse> {
+        Ok(Response::new(v1::ListBackupsResponse { backups: state::list(self).await? }))
+    }
+
+    async fn verify_state_backups(
+        &self,
+        request: Request<v1::VerifyStateBackupsRequest>,
+    ) -> Reply<v1::VerifyBackupsResponse> {
+        self.caller(&request)?;
+        state::verify(self).await?;
+        Ok(Response::new(v1::VerifyBackupsResponse {}))
     }
 
     async fn change_backup_password(

@@ -69,7 +69,13 @@ mod tests {
     use super::*;
 
     fn backup(volume_id: u64, at: u64) -> Snapshot {
-        Snapshot { name: format!("b{at}"), created_at_ms: at, volume_id, is_of_set: true, is_restored: false }
+        Snapshot {
+            name: format!("b{at}"),
+            created_at_ms: at,
+            volume_id,
+            is_of_set: true,
+            ..Snapshot::default()
+        }
     }
 
     #[test]

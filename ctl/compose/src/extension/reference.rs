@@ -27,7 +27,7 @@ Keys may have `-` for `_`, as in the string form. An override file or `extends` 
 a list, also that of `allow_ip`. Any other value, and one tagged `!override`, replaces the earlier one.";
 
 const DRIVER: &str = "\
-## Cluster volumes
+## Options of volumes
 
 The `driver_opts` of a volume with `driver: cluster`. The keys of `x-backup` may stand here too, as `backup-to` and so on.";
 

@@ -22,7 +22,10 @@ pub(super) fn read(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut VolumeOpt
         && !volume.is_object(BACKUP)
         && let Some(key) = options.options.keys().find(is_of_cluster)
     {
-        volume.error("driver_opts", format!("{key:?} is an option of cluster volumes; add driver: cluster"));
+        volume.error(
+            "driver_opts",
+            format!("the option {key:?} needs the cluster's driver; add driver: cluster"),
+        );
     }
 }
 
@@ -47,7 +50,7 @@ pub(super) fn read_backup(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut Vo
         return;
     }
     if options.per_node {
-        volume.error("driver", "a cluster volume is on one node; remove x-per-node");
+        volume.error("driver", "with driver: cluster a volume is on one node; remove x-per-node");
     }
     match cluster::Options::parse(&options.options) {
         Err(rule) if rule.to_string().starts_with("backup-") && volume.has(BACKUP) => {

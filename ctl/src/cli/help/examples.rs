@@ -119,12 +119,10 @@ const EXAMPLES: &[Examples] = &[
     ),
     of(
         &["volume restore"],
-        "# Return to the latest backup; what the volume has now goes to the trash
-         ctl volume restore shop_db
+        "# Return to a snapshot; for backups, see `ctl backup restore`
+         ctl volume restore shop_db@before
          # Restore it beside the volume
-         ctl volume restore shop_db --as shop_db2
-         # Restore it into a new cluster
-         ctl volume restore shop_db --from s3:https://s3.example/shop --secret s3",
+         ctl volume restore shop_db@before --as shop_db2",
     ),
     of(
         &["volume trash", "volume undelete", "volume purge"],
@@ -145,16 +143,32 @@ const EXAMPLES: &[Examples] = &[
          ctl volume import --replace shop_db db.tar",
     ),
     of(
-        &["stack backup", "stack restore"],
-        "# Back up all volumes of a stack at one instant
-         ctl stack backup shop
-         # Return to what they had two hours ago
-         ctl stack restore --at 2h shop",
+        &["backup create"],
+        "# Back up everything, or all volumes of a stack at one instant
+         ctl backup create
+         ctl backup create --stack shop
+         # Write the controllers' state into a folder, and keep the newest 14 files there
+         ctl backup create --state-only --file /srv/backups --passphrase-file passphrase.txt --keep 14",
+    ),
+    of(
+        &["backup ls", "backup verify"],
+        "# List a stack's backups, and check that all their data can be read
+         ctl backup ls --stack shop
+         ctl backup verify --stack shop",
+    ),
+    of(
+        &["backup restore"],
+        "# Return a stack's volumes to their newest backups that are two hours old or more
+         ctl backup restore --stack shop --at 2h
+         # Restore one backup beside its volume
+         ctl backup restore shop_db@4f0c21ab --as shop_old
+         # Restore a volume into a new cluster
+         ctl backup restore --volume shop_db --from s3:https://s3.example/shop --secret s3",
     ),
     of(
         &["backup", "backup enable"],
         "# Back everything up each night, and keep six months
-         ctl backup enable s3:https://s3.example/prod --secret-file s3.env --at 03:00 --keep 6m
+         ctl backup enable s3:https://s3.example/prod --secret-file s3.env --at 03:00 --keep 6mo
          # Make the first backup now
          ctl backup create",
     ),
@@ -301,11 +315,6 @@ const EXAMPLES: &[Examples] = &[
         "# See which tasks would move, then move them
          ctl node drain --dry-run n2
          ctl node drain n2",
-    ),
-    of(
-        &["cluster backup"],
-        "# Write a backup into a folder, and keep the newest 14 there
-         ctl cluster backup --passphrase-file passphrase.txt --keep 14 /srv/backups",
     ),
     of(
         &["cluster upgrade"],

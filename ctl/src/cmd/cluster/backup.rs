@@ -1,5 +1,5 @@
-//! `ctl cluster backup`: the state and the keys of the cluster in one encrypted file. The controller encrypts it, so
-//! that the keys never leave it in the clear.
+//! `ctl backup create --state-only`, once `ctl cluster backup`: the state and the keys of the cluster in one encrypted
+//! file. The controller encrypts it, so that the keys never leave it in the clear.
 
 use std::fs;
 use std::io::Write as _;
@@ -19,30 +19,34 @@ const NAME: (&str, &str) = ("cluster-", ".backup");
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// File to write, or a directory in which to create a timestamped file
-    pub(super) file: PathBuf,
+    pub(in crate::cmd) file: PathBuf,
     /// Keep only this many of the newest backups in the directory
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
-    pub(super) keep: Option<u16>,
+    pub(in crate::cmd) keep: Option<u16>,
     /// File containing the passphrase; the backup cannot be restored without it
     #[arg(long, value_name = "FILE")]
-    pub(super) passphrase_file: PathBuf,
+    pub(in crate::cmd) passphrase_file: PathBuf,
 }
 
-pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError> {
+/// Returns the file that was written.
+pub(in crate::cmd) async fn run(global: &Global, args: Args) -> Result<PathBuf, CommandError> {
     let failed = |path: &Path| {
         let path = path.display().to_string();
         move |error: std::io::Error| CommandError::new(Kind::Environment, format!("{path}: {error}"))
     };
     let passphrase = input::read_text(&args.passphrase_file).map_err(failed(&args.passphrase_file))?;
     let passphrase = passphrase.trim_end_matches('\n').to_owned();
+
     let directory = args.file.is_dir().then_some(args.file.as_path());
     if args.keep.is_some() && directory.is_none() {
         let message = format!("--keep needs a directory, and {} is not one", args.file.display());
         return Err(CommandError::new(Kind::Usage, message));
     }
+
     let target = directory.map_or_else(|| args.file.clone(), |directory| directory.join(name_of_now()));
     let mut controllers = crate::cmd::controllers(global).await?;
     let mut pieces = controllers.backup(BackupRequest { passphrase }).await?.into_inner();
+
     // Beside the old one, which stays until this one is whole.
     let beside = target.with_extension("part");
     let opened = crate::platform::private_file().create(true).truncate(true).open(&beside);
@@ -53,10 +57,12 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
         file.write_all(&piece.data).map_err(failed(&beside))?;
     }
     file.sync_all().and_then(|()| fs::rename(&beside, &target)).map_err(failed(&target))?;
+
     output::note(&format!(
         "{bytes} bytes; restore it with:  controller restore {} --passphrase-file FILE --data-dir DIR",
         target.display()
     ));
+
     if let (Some(directory), Some(keep)) = (directory, args.keep) {
         let entries = fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let names = entries
@@ -68,7 +74,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
             fs::remove_file(&path).map_err(failed(&path))?;
         }
     }
-    Ok(())
+    Ok(target)
 }
 
 /// Later ones sort behind earlier ones.

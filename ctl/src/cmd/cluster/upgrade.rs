@@ -168,7 +168,7 @@ impl Backup {
             }
             Self::WholeCluster => {
                 output::note("backing up the cluster's state, images and volumes");
-                crate::cmd::backup::announce_freezes(global, BackUpRequest::default()).await?;
+                crate::cmd::backup::create::announce_freezes(global, BackUpRequest::default()).await?;
                 let made =
                     crate::cmd::backup::client(global).await?.back_up(BackUpRequest::default()).await?;
                 output::warnings(&made.into_inner().warnings);

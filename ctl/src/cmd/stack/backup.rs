@@ -1,4 +1,4 @@
-//! `ctl stack backup` and `restore`.
+//! `ctl stack backup` and `restore`: old spellings of `ctl backup create` and `restore`, which ask nothing.
 
 use std::process::ExitCode;
 
@@ -28,7 +28,7 @@ pub struct RestoreArgs {
 }
 
 pub(super) async fn run(global: &Global, Args { stack }: Args) -> Result<ExitCode, CommandError> {
-    crate::cmd::backup::create(global, BackUpRequest { stack, volume: String::new() }).await?;
+    crate::cmd::backup::create::back_up(global, BackUpRequest { stack, volume: String::new() }).await?;
     Ok(ExitCode::SUCCESS)
 }
 

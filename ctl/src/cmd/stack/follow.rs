@@ -145,16 +145,20 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let request = request(args)?;
     let mut git = Target::from(global).git().await?;
     let answer = git.follow_branch(request).await?.into_inner();
-    let webhook = match answer.webhook_url.as_str() {
-        "" => "for a webhook, start a controller with --dashboard, and run this command again".to_owned(),
-        url => format!(
-            "to deploy at once, add a webhook for pushes and pull requests:\n  URL:     {url}\n  secret:  {}",
-            answer.webhook_secret
-        ),
+    let follows = format!("{stack} follows branch {}", answer.branch);
+    let lines = match answer.webhook_url.as_str() {
+        "" => vec![format!(
+            "{follows}; for a webhook, start a controller with --dashboard, and run this command again"
+        )],
+        url => vec![
+            format!("{follows}; to deploy at once, add a webhook for pushes and pull requests:"),
+            format!("  URL:     {url}"),
+            format!("  secret:  {}", answer.webhook_secret),
+        ],
     };
-    output::result(
+    output::result_lines(
         global.output,
-        &format!("{stack} follows branch {}; {webhook}", safe_text::printable(&answer.branch)),
+        &lines,
         &json!({"name": stack, "branch": answer.branch, "webhook_url": answer.webhook_url, "webhook_secret": answer.webhook_secret}),
     );
     output::warnings(&answer.warnings);

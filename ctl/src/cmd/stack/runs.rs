@@ -41,7 +41,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             let text = text(
                 &git.get_run_output(GetRunOutputRequest { stack, run, offset: 0 }).await?.get_ref().data,
             );
-            output::result(global.output, &text, &serde_json::json!({"run": run, "output": text}));
+            let lines = Vec::from_iter(text.lines());
+            output::result_lines(global.output, &lines, &serde_json::json!({"run": run, "output": text}));
         }
     }
     Ok(ExitCode::SUCCESS)

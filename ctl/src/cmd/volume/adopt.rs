@@ -9,7 +9,7 @@ use crate::error::CommandError;
 use crate::global::Global;
 use crate::output;
 
-/// Make a node's volume a cluster volume
+/// Hand a volume that only its node knows to the cluster, so that tasks follow it
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Name of the volume on the node that --node names, or a host path whose disk is gone for good

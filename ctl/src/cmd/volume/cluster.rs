@@ -61,8 +61,9 @@ pub(crate) async fn known(global: &Global) -> Result<Vec<ClusterVolume>, Command
 
 pub(super) async fn find(global: &Global, name: &str) -> Result<ClusterVolume, CommandError> {
     known(global).await?.into_iter().find(|volume| volume.name == name).ok_or_else(|| {
-        CommandError::new(Kind::NotFound, format!("there is no cluster volume {name}"))
-            .hint(format!("make a node's volume one with  ctl volume adopt --node NODE {name}"))
+        CommandError::new(Kind::NotFound, format!("the cluster has no volume {name}")).hint(format!(
+            "if only its node knows it, hand it to the cluster:  ctl volume adopt --node NODE {name}"
+        ))
     })
 }
 

@@ -66,7 +66,7 @@ impl OutputFlag for Args {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     if args.driver == container_spec::mount::cluster::DRIVER {
-        let name = args.name.ok_or_else(|| super::usage("a cluster volume needs a name"))?;
+        let name = args.name.ok_or_else(|| super::usage("a volume with --driver cluster needs a name"))?;
         let request = CreateClusterVolumeRequest {
             name: name.clone(),
             node: global.node.clone().unwrap_or_default(),

@@ -13,7 +13,7 @@ use crate::terminal;
 /// Replace a volume whose node is lost by its newest copy
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Cluster volume; those that the same tasks mount fail over with it
+    /// Volume name; those that the same tasks mount fail over with it
     name: String,
     /// Use the copy on this node instead of the newest
     #[arg(long, value_name = "NODE")]

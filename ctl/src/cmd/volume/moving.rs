@@ -14,7 +14,7 @@ use crate::output::{self, progress::Progress, rows::bytes};
 /// Move a volume and its tasks to another node
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A cluster volume or a stack's volume; those that the same tasks mount move with it
+    /// Volume name; those that the same tasks mount move with it
     name: String,
     /// Node to move it to
     #[arg(long, value_name = "NODE", required_unless_present = "cancel")]

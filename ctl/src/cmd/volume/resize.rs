@@ -9,10 +9,10 @@ use crate::error::CommandError;
 use crate::global::Global;
 use crate::output;
 
-/// Grow a cluster volume while it is in use
+/// Grow a volume while it is in use
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Cluster volume
+    /// Volume name
     name: String,
     /// Its new size, such as 40g
     #[arg(value_parser = container_spec::mount::cluster::size)]

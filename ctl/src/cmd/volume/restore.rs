@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-use proto::v1::{CreateClusterVolumeRequest, ListSnapshotsRequest, RestoreRequest, VolumeOrigin};
+use proto::v1::{
+    CreateClusterVolumeRequest, ListSnapshotsRequest, RestoreRequest, VolumeBackup, VolumeOrigin,
+};
 
 use super::cluster;
 use crate::error::CommandError;
@@ -10,7 +12,7 @@ use crate::global::Global;
 use crate::moment;
 use crate::output::{self, time};
 
-/// Create a cluster volume with the data of another
+/// Create a volume with the data of another
 #[derive(Debug, clap::Args)]
 pub struct CloneArgs {
     /// VOLUME as it is now, or VOLUME@SNAPSHOT
@@ -22,12 +24,17 @@ pub struct CloneArgs {
     opt: Vec<(String, String)>,
 }
 
-/// Return a volume to a snapshot or a backup
+// It also takes backups, as it did before there was `ctl backup restore`. The help leaves that out.
+/// Return a volume to a snapshot
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("at", |at| at.hide(true)))]
+#[command(mut_arg("from", |from| from.hide(true)))]
+#[command(mut_arg("secret", |secret| secret.hide(true)))]
 pub struct Args {
-    /// VOLUME@ID of a snapshot or backup; a volume alone means its latest backup
+    /// The snapshot; what the volume has now goes to the trash
+    #[arg(value_name = "VOLUME@SNAPSHOT")]
     source: String,
-    /// Create a new cluster volume instead, and leave the volume as it is
+    /// Create a new volume instead, and leave the volume as it is
     #[arg(long = "as", value_name = "NAME", conflicts_with_all = ["at", "dry_run"])]
     name: Option<String>,
     #[command(flatten)]
@@ -40,20 +47,28 @@ pub struct Args {
 }
 
 /// Which backups a restore in place takes.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(in crate::cmd) struct When {
     /// Take the newest backup until then: a time such as 2027-01-01T03:00:00Z, or an age such as 2h
     #[arg(long, value_name = "TIME", value_parser = moment::when)]
     at: Option<u64>,
-    /// Dry run: show which backups would be restored
+    /// Dry run: show what would be restored, and change nothing
     #[arg(long)]
-    dry_run: bool,
+    pub(in crate::cmd) dry_run: bool,
+}
+
+impl When {
+    /// The time of `--at`; 0 for the latest backups.
+    pub(in crate::cmd) fn at_ms(&self) -> u64 {
+        // Times are shown in whole seconds, and one that is typed as shown has to include its backup.
+        self.at.map_or(0, |at_ns| at_ns / 1_000_000_000 * 1000 + 999)
+    }
 }
 
 /// Backups that the cluster does not know of.
-#[derive(Debug, clap::Args)]
-pub(super) struct Place {
-    /// Look in this place instead: the `to` of the volume's x-backup, or a cluster's destination
+#[derive(Debug, Default, clap::Args)]
+pub(in crate::cmd) struct Place {
+    /// With --volume: look in this place, the `to` of an x-backup or another cluster's destination
     #[arg(long, value_name = "PLACE", requires = "secret")]
     from: Option<String>,
     /// With --from: the secret that has RESTIC_PASSWORD and the keys of the store
@@ -62,24 +77,37 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Of `VOLUME@ID`, or of a volume alone.
-    pub(super) fn origin(self, source: &str) -> VolumeOrigin {
+    pub(in crate::cmd) fn is_given(&self) -> bool {
+        self.from.is_some()
+    }
+
+    /// Names the backup `VOLUME@ID` in this place; for a volume alone, its latest.
+    pub(in crate::cmd) fn origin(&self, source: &str) -> VolumeOrigin {
         let (volume, snapshot) = cluster::split(source);
-        let repository =
-            self.from.map(|place| format!("{}/{volume}", place.trim_end_matches('/'))).unwrap_or_default();
+        let repository = self
+            .from
+            .as_ref()
+            .map(|place| format!("{}/{volume}", place.trim_end_matches('/')))
+            .unwrap_or_default();
         VolumeOrigin {
             volume,
             snapshot,
             is_backup: true,
             repository,
-            secret: self.secret.unwrap_or_default(),
+            secret: self.secret.clone().unwrap_or_default(),
         }
     }
 }
 
 pub(super) async fn clone(global: &Global, args: CloneArgs) -> Result<ExitCode, CommandError> {
     let (volume, snapshot) = cluster::split(&args.source);
-    create(global, args.name, args.opt, VolumeOrigin { volume, snapshot, ..VolumeOrigin::default() }).await
+    create_and_print(
+        global,
+        args.name,
+        args.opt,
+        VolumeOrigin { volume, snapshot, ..VolumeOrigin::default() },
+    )
+    .await
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
@@ -93,7 +121,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     }
     let is_lost = known.is_some_and(|known| known.is_lost);
     match args.name.filter(|name| *name != origin.volume || !is_lost) {
-        Some(name) => create(global, name, args.opt, origin).await,
+        Some(name) => create_and_print(global, name, args.opt, origin).await,
         None => {
             in_place(
                 global,
@@ -111,10 +139,9 @@ pub(in crate::cmd) async fn in_place(
     request: RestoreRequest,
     when: &When,
 ) -> Result<ExitCode, CommandError> {
-    // Times are shown in whole seconds, and one that is typed as shown has to include its backup.
-    let at_ms = when.at.map_or(0, |at_ns| at_ns / 1_000_000_000 * 1000 + 999);
+    let is_of_stack = !request.stack.is_empty();
     let request = RestoreRequest {
-        at_ms,
+        at_ms: when.at_ms(),
         node: global.node.clone().unwrap_or_default(),
         dry_run: when.dry_run,
         ..request
@@ -122,15 +149,10 @@ pub(in crate::cmd) async fn in_place(
     let restored = crate::cmd::backup::client(global).await?.restore(request).await?.into_inner();
     output::warnings(&restored.warnings);
     crate::cmd::backup::print(global, &restored.backups);
-    let times = || restored.backups.iter().flat_map(|one| &one.backup).map(|backup| backup.created_at_ms);
-    match times().min().zip(times().max()).filter(|_| restored.backups.len() > 1) {
-        Some((first, last)) if first == last => output::note("the backups are of one instant"),
-        Some((first, last)) => output::warnings(&[format!(
-            "the backups are up to {} apart; `ctl stack backup` makes them at one instant",
-            time::age(first, last + 999)
-        )]),
-        None => {}
+    if is_of_stack {
+        note_time_apart(&restored.backups);
     }
+
     if !when.dry_run {
         let names: Vec<String> = restored.backups.into_iter().map(|one| one.volume).collect();
         output::note(&format!(
@@ -142,20 +164,46 @@ pub(in crate::cmd) async fn in_place(
     Ok(ExitCode::SUCCESS)
 }
 
-async fn create(
+/// Says whether the backups of a stack's volumes are of one instant.
+fn note_time_apart(backups: &[VolumeBackup]) {
+    let mut times = Vec::from_iter(backups.iter().flat_map(|one| &one.backup).map(|one| one.created_at_ms));
+    times.sort_unstable();
+    let [first, .., last] = times[..] else { return };
+
+    if first == last {
+        output::note("the backups are of one instant");
+    } else {
+        output::warnings(&[format!(
+            "the backups are up to {} apart; `ctl backup create --stack` makes them at one instant",
+            time::age(first, last + 999)
+        )]);
+    }
+}
+
+async fn create_and_print(
     global: &Global,
     name: String,
     options: Vec<(String, String)>,
     origin: VolumeOrigin,
 ) -> Result<ExitCode, CommandError> {
+    create(global, name.clone(), options, origin).await?;
+    output::line(&name);
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Creates a volume with the data of `origin`, and waits for that data.
+pub(in crate::cmd) async fn create(
+    global: &Global,
+    name: String,
+    options: Vec<(String, String)>,
+    origin: VolumeOrigin,
+) -> Result<(), CommandError> {
     let request = CreateClusterVolumeRequest {
-        name: name.clone(),
+        name,
         node: global.node.clone().unwrap_or_default(),
         options: options.into_iter().collect(),
         origin: Some(origin),
         ..CreateClusterVolumeRequest::default()
     };
-    cluster::create(global, request).await?;
-    output::line(&name);
-    Ok(ExitCode::SUCCESS)
+    cluster::create(global, request).await
 }

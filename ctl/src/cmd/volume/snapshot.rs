@@ -1,4 +1,4 @@
-//! `ctl volume snapshot`, `snapshots`, `backup` and `verify`: the earlier states of a cluster volume.
+//! `ctl volume snapshot`, and the old spellings `volume snapshots`, `backup` and `verify`.
 
 use std::process::ExitCode;
 
@@ -13,7 +13,7 @@ use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, rows::volume::SnapshotRow};
 
-/// Take a snapshot of a cluster volume, or list or remove snapshots
+/// Take a snapshot of a volume, or list or remove snapshots
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true, disable_help_subcommand = true)]
 pub struct Args {
@@ -30,9 +30,10 @@ pub struct Args {
 // Their arguments are optional, because `ls` or `rm` alone is the name of a volume.
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// List the snapshots and backups of a cluster volume
+    /// List the snapshots of a volume
     #[command(override_usage = "ctl volume snapshot ls [OPTIONS] <VOLUME>")]
-    #[command(mut_arg("from", |from| from.requires("volume")))]
+    #[command(mut_arg("from", |from| from.requires("volume").hide(true)))]
+    #[command(mut_arg("secret", |secret| secret.hide(true)))]
     Ls {
         /// Volume name
         volume: Option<String>,
@@ -48,10 +49,10 @@ enum Command {
     },
 }
 
-/// One cluster volume.
+/// One volume.
 #[derive(Debug, clap::Args)]
 pub struct Name {
-    /// Cluster volume
+    /// Volume name
     name: String,
 }
 
@@ -141,7 +142,8 @@ pub(super) async fn list(
 }
 
 pub(super) async fn back_up(global: &Global, Name { name }: Name) -> Result<ExitCode, CommandError> {
-    backup::announce_freezes(global, BackUpRequest { volume: name.clone(), stack: String::new() }).await?;
+    backup::create::announce_freezes(global, BackUpRequest { volume: name.clone(), stack: String::new() })
+        .await?;
     let made = cluster::holder(global, &name)
         .await?
         .create_backup(CreateBackupRequest { volume: name.clone() })

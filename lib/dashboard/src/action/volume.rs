@@ -23,7 +23,7 @@ fn agent(view: &View, node: &str) -> VolumesClient {
 }
 
 /// What it means for these volumes to get other data.
-pub(super) fn replacement(volumes: &[ClusterVolume]) -> Markup {
+fn replacement(volumes: &[ClusterVolume]) -> Markup {
     let services: BTreeSet<_> = volumes.iter().flat_map(|volume| volume.services.clone()).collect();
     html! {
         @if !services.is_empty() { p { "The tasks of " (Vec::from_iter(services).join(", ")) " stop, and start again on that data." } }

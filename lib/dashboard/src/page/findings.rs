@@ -44,7 +44,10 @@ impl Objects {
             ("volume-lost" | "volume-copy", "volume") => match Vec::from_iter(finding.command.split(' '))[..]
             {
                 ["ctl", "volume", "undelete", key] => return (&[action::UNDELETE], key),
-                ["ctl", "volume", "restore", _] => &[action::RESTORE],
+                // Older controllers advise the second spelling.
+                ["ctl", "backup", "restore", "--volume", _] | ["ctl", "volume", "restore", _] => {
+                    &[action::RESTORE]
+                }
                 ["ctl", "volume", "failover", ..] => &[action::FAIL_OVER],
                 _ => &[],
             },
@@ -124,6 +127,7 @@ mod tests {
             ("disk", "node", "", ""),
             ("deploy-failed", "service", "", ""),
             ("volume-lost", "volume", "ctl volume undelete key-1", "undelete key-1"),
+            ("volume-lost", "volume", "ctl backup restore --volume data", "restore data"),
             ("volume-lost", "volume", "ctl volume restore data", "restore data"),
             ("volume-lost", "volume", "ctl volume rm data", ""),
             ("volume-copy", "volume", "ctl volume failover --dry-run data", "failover data"),

@@ -97,7 +97,7 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
         a.button href=(Url::section("logs").with("of", &owner)) { "Logs" }
         (action::SILENCE.button_with(view, "", name, "stack", name))
         @if volumes.iter().flatten().any(|volume| volume.owner == name && !volume.repository.is_empty()) {
-            (action::BACK_UP_STACK.button(view, name, name)) (action::RESTORE_STACK.button(view, name, name))
+            a.button href=(Url::section("backups").with("stack", name)) { "Backups" }
         }
         @if !rollback_targets(&stack).is_empty() { (action::ROLL_BACK_STACK.button(view, name, name)) }
     };

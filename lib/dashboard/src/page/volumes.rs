@@ -24,7 +24,7 @@ struct Volume {
     cluster: Option<ClusterVolume>,
 }
 
-/// Those that services mount, those of stacks, and cluster volumes, by name.
+/// The volumes that services mount or that the cluster manages, by name.
 async fn all(view: &View) -> Result<BTreeMap<String, Volume>> {
     let mut volumes = BTreeMap::<String, Volume>::new();
     for service in view.services().await? {
@@ -82,7 +82,7 @@ async fn table(view: &View, volumes: &[(String, Volume)]) -> Markup {
     list::table(&headings, volumes, |(name, volume)| {
         let cluster = volume.cluster.clone().unwrap_or_default();
         html! {
-            td { (ui::link("volumes", name)) @if volume.cluster.is_some() && !cluster.is_plain { " " span.tag { "cluster" } } }
+            td { (ui::link("volumes", name)) }
             td { (state(view, name, volume)) }
             td { (ui::links("nodes", &volume.nodes)) @if volume.nodes.is_empty() { span.muted { "one per node" } } }
             td.wide { (ui::meter(usage.of(name).disk_bytes, 0.0, cluster.size_bytes as f64, format::bytes)) }

@@ -107,8 +107,9 @@ impl Drill<'_, '_> {
     }
 
     fn obey(&mut self, command: &str) {
-        // These two ask, and the operator agrees.
-        let asks = command.starts_with("volume failover") || command.starts_with("node rm");
+        // These ask, and the operator agrees.
+        let asks =
+            ["volume failover", "node rm", "backup restore"].iter().any(|verb| command.starts_with(verb));
         self.note("# as `ctl status` advises:".to_owned());
         self.ctl(&format!("{command}{}", if asks { " --yes" } else { "" }));
         let named = self.data.keys().find(|volume| command.contains(*volume)).cloned();

@@ -67,7 +67,8 @@ impl Drill<'_, '_> {
 
     pub(super) fn back_up(&mut self) {
         for volume in self.mounts.clone().into_values() {
-            let said = self.ctl(&format!("volume backup {volume}"));
+            let command = *self.rng.pick(&["backup create --volume", "volume backup"]);
+            let said = self.ctl(&format!("{command} {volume}"));
             self.note_backups(said);
         }
     }
@@ -101,8 +102,9 @@ impl Drill<'_, '_> {
         }
         let Backup { volume, id, rows, .. } = self.rng.pick(&backups).clone();
         let before = self.data(&volume).rows.clone();
+        let command = *self.rng.pick(&["backup restore --yes", "volume restore"]);
         assert!(
-            self.ctl(&format!("volume restore {volume}@{id}")).is_some(),
+            self.ctl(&format!("{command} {volume}@{id}")).is_some(),
             "the cluster is healthy, but a backup does not restore"
         );
         self.expect(&volume, rows);
@@ -113,12 +115,13 @@ impl Drill<'_, '_> {
         }
     }
 
-    /// Saves a volume in one of three ways, writes more, and returns to what was saved.
+    /// Saves a volume in one of four ways, writes more, and returns to what was saved.
     pub(super) fn save_and_return(&mut self) {
         let stack = self.any_stack();
         let volume = self.volume_of(stack);
         let snapshot = format!("{volume}@step{}", self.script.len());
         let ways = [
+            [format!("backup create --stack {stack}"), format!("backup restore --yes --stack {stack}")],
             [format!("stack backup {stack}"), format!("stack restore {stack}")],
             [format!("volume snapshot {snapshot}"), format!("volume restore {snapshot}")],
             [

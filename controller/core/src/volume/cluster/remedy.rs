@@ -152,7 +152,7 @@ fn set_aside(state: &State, volume: &Volume) -> Option<(u64, Remedy)> {
 
 fn from_backup(state: &State, volume: &Volume) -> Option<Remedy> {
     protection::backup_of(state, volume).and(volume.backups.last.as_ref())?;
-    Some(advise("it has a backup", format!("ctl volume restore {}", volume.name)))
+    Some(advise("it has a backup", format!("ctl backup restore --volume {}", volume.name)))
 }
 
 /// The other data of the tasks that mount a volume.

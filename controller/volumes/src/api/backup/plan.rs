@@ -191,7 +191,7 @@ impl Deploy<'_> {
             self.deletions(name, &backup, &backups).filter(|_| backup.keeps_less_than(before)),
         );
         if let Some(newest) = backups.last().filter(|_| is_new) {
-            warnings.push(format!("volume {name} starts empty, but has a backup of {}; to go on from it: ctl volume restore {name}@{}", choose::time(newest.created_at_ms), newest.name));
+            warnings.push(format!("volume {name} starts empty, but has a backup of {}; to go on from it: ctl backup restore {name}@{}", choose::time(newest.created_at_ms), newest.name));
         }
         if before.is_none() && !mount.volume.options.contains_key("size") {
             warnings.extend(freeze(self.context, self.live, name).await);
