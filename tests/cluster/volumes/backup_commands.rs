@@ -94,7 +94,8 @@ fn verify_fails_for_a_missing_or_damaged_backup_and_names_it() {
 
         for repository in ["_cluster", "blog_data"] {
             let packs = app.root().join("store").join(repository).join("data");
-            app.laptop.host.sh(&format!("find {} -type f -exec truncate -s 10 {{}} +", packs.display()));
+            let damage = "printf damage | dd of=$pack conv=notrunc";
+            app.laptop.host.sh(&format!("for pack in {}/*/*; do {damage}; done", packs.display()));
         }
         let output = programs::output(&mut app.command("backup verify --output json"));
         let rows: Vec<Value> = serde_json::from_slice(&output.stdout).expect("it prints a list");

@@ -161,7 +161,7 @@ pub(super) async fn verify(view: &View, plan: &mut Plan) -> Result<Step> {
 }
 
 fn verified(content: String, outcome: Result<usize>) -> VerifiedRow {
-    VerifiedRow::new(content, outcome.as_ref().copied().map_err(Status::message))
+    VerifiedRow::new(content, outcome.map_err(|status| status.message().to_owned()))
 }
 
 /// Returns the number of backups that were read.
