@@ -162,7 +162,12 @@ impl NodeBackups for ClusterVolumes {
         &self,
         request: Request<v1::AssignedBackup>,
     ) -> Reply<v1::VerifyBackupsResponse> {
-        let repository = self.repository_of(request.get_ref())?.open(false).await.map_err(Fault::from)?;
+        let settings = request.into_inner();
+        let mut repository = self.repository_of(&settings)?;
+        if !repository.find().await.map_err(Fault::from)? {
+            return Err(Fault::refused(format!("{} has no backups", settings.repository)).into());
+        }
+
         repository.verify().await.map_err(Fault::from)?;
         Ok(Response::new(v1::VerifyBackupsResponse {}))
     }

@@ -52,7 +52,10 @@ impl Listing {
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError> {
     let listing = find(global, &args.selection, &args.place).await?;
-    output::list(global.output, &listing.rows);
+    // An empty table would say that there are no backups.
+    if !listing.rows.is_empty() || listing.failures.is_empty() {
+        output::list(global.output, &listing.rows);
+    }
     listing.check_complete()
 }
 

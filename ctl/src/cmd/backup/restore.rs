@@ -147,7 +147,8 @@ async fn choose(global: &Global, args: &Args) -> Result<Choice, CommandError> {
     }
     listing.check_complete()?;
     Err(CommandError::new(Kind::NotFound, format!("{scope} has no backup {name}"))
-        .hint(format!("list its backups:  ctl {}", scope.command("ls").join(" "))))
+        .hint(format!("list its backups:  ctl {}", scope.command("ls").join(" ")))
+        .hint("for the latest backups of a stack or a volume, name only that, with --stack or --volume"))
 }
 
 /// A volume's backup restores that volume alone, unless a stack was named. A backup of the state stands for all volumes
