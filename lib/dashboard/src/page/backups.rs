@@ -111,7 +111,7 @@ pub(super) async fn of_volume(view: &View, name: &str) -> Result<Page> {
     };
     let parts = vec![findings::of(view, "volume", name).await, summary, ui::panel("Backups", "", backups)];
     let controls = controls(view, &scope, name, &volume.owner);
-    Ok(Page::new(&format!("Backups of {scope}"), controls, parts).with_state(state(view, &volume)))
+    Ok(Page::new(name, controls, parts).with_state(state(view, &volume)))
 }
 
 /// A link to the backups of a stack; nothing for an empty name.
