@@ -53,6 +53,7 @@ pub(super) fn advice_for(app: &App<'_>, path: &Path) -> String {
 fn reboot(app: &mut App<'_>) {
     app.cluster.nodes[0].power_off(app.lan);
     app.cluster.nodes[0].power_on(app.lan);
+    app.laptop.wait_for_success("ps --node n0");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Records of stacks' volumes: written by the scheduler and by deploys, confirmed by agents, forgotten by people.
+//! The locations of stacks' data: written by the scheduler and by deploys, confirmed by agents, forgotten by people.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::cluster;
 use crate::event::Event;
 use crate::ids::TaskId;
-use crate::object::{DataLocation, Task, TaskState};
+use crate::object::{DataLocation, Node, Task, TaskState};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::volume;
@@ -76,41 +76,55 @@ pub(super) fn drop_record(state: &mut State, known: &DataLocation) -> Vec<Event>
     forgotten.chain([Event::VolumeChanged(known.name.clone())]).collect()
 }
 
-/// What follows for its data from the new status of a task.
+/// Records what a task's new status says about where its data is.
 pub(crate) fn observe(state: &mut State, task: &Task) {
     let Some(node) = task.node.and_then(|id| state.node(&id)).cloned() else { return };
     let is_overtaken = state
         .tasks_in_slot(&task.service, task.slot)
         .any(|other| other.made_in > task.made_in && other.node.is_some_and(|id| id != node.id));
     let is_current = task.was_prepared() && !is_overtaken && state.service(&task.service).is_some();
+
     if is_current && volume::has_local_state(&task.spec) {
         state.slot_nodes.insert_mut((task.service, task.slot), node.id);
     }
+
     let Some(stack) = state.stack_of(&task.spec.container).map(|stack| stack.name.clone()) else { return };
     if is_current && state.slot_locations(&task.spec.service_name, task.slot).next().is_some() {
-        // It may no longer mount one of them.
+        // The slot may no longer mount one of its anonymous volumes, which its node has to be told.
         state.index.cluster_volumes = state.version;
     }
-    for name in task.slot_volumes.iter().filter(|_| !is_overtaken) {
-        let volume = DataLocation {
-            stack: stack.clone(),
+    if !is_overtaken {
+        claim_anonymous_volumes(state, &stack, task, &node);
+    }
+    settle_new_locations(state, &stack, task, &node);
+}
+
+fn claim_anonymous_volumes(state: &mut State, stack: &str, task: &Task, node: &Node) {
+    for name in &task.slot_volumes {
+        let location = DataLocation {
+            stack: stack.to_owned(),
             name: name.clone(),
             nodes: [(node.id, node.name.clone())].into(),
             epoch: 1,
             slot: Some((task.spec.service_name.clone(), task.slot)),
             is_new: false,
         };
-        claim(state, &volume);
+        claim(state, &location);
     }
+}
+
+/// From the moment a task is prepared with a new volume or path, that has existed, and is never created again.
+fn settle_new_locations(state: &mut State, stack: &str, task: &Task, node: &Node) {
     for source in volume::sources_of(task) {
-        let Some(known) = state.location(&stack, &source.name).filter(|known| known.is_new).cloned() else {
+        let Some(new) = state.location(stack, &source.name).filter(|known| known.is_new).cloned() else {
             continue;
         };
-        if task.was_prepared() && known.allows(&node.id) {
-            state.put_location(Arc::new(DataLocation { is_new: false, ..DataLocation::clone(&known) }));
-        } else if volume::tasks_with(state, &known).all(|task| task.state == TaskState::Rejected) {
+
+        if task.was_prepared() && new.allows(&node.id) {
+            state.put_location(Arc::new(DataLocation { is_new: false, ..DataLocation::clone(&new) }));
+        } else if volume::tasks_with(state, &new).all(|task| task.state == TaskState::Rejected) {
             // Nothing ever ran with it, so the next task may try another node.
-            state.remove_location(&stack, &source.name);
+            state.remove_location(stack, &source.name);
         }
     }
 }

@@ -26,6 +26,10 @@ fn is_complete(volume: &Volume, node: &NodeId) -> bool {
     volume.copies.get(node).is_some_and(|copy| !copy.snapshot.is_empty())
 }
 
+fn names_removed_node(state: &State, volume: &Volume) -> bool {
+    volume.copies.keys().any(|node| state.node(node).is_none())
+}
+
 pub(super) fn plan(
     state: &State,
     groups: &Groups<'_>,
@@ -33,84 +37,150 @@ pub(super) fn plan(
     changes: &mut Vec<VolumeChange>,
     outcome: &mut Outcome,
 ) {
-    let mut load: BTreeMap<NodeId, usize> = BTreeMap::new();
+    let mut copies_per_node: BTreeMap<NodeId, usize> = BTreeMap::new();
     for node in state.cluster_volumes().flat_map(|volume| wanted(volume)) {
-        *load.entry(node).or_default() += 1;
+        *copies_per_node.entry(node).or_default() += 1;
     }
-    let has_removed_node = |volume: &Volume| volume.copies.keys().any(|node| state.node(node).is_none());
+
     for group in groups.iter() {
         let volumes: Vec<&Volume> =
             group.names.iter().filter_map(|name| state.cluster_volume(name)).map(Arc::as_ref).collect();
         let copied: Vec<&Volume> =
             volumes.iter().copied().filter(|volume| volume.options.copies > 0).collect();
-        let order = order(state, group, &copied, &load, now, outcome);
-        // Nothing is dropped or added while the copies may be all that is left.
-        for volume in
-            volumes.into_iter().filter(|volume| !volume.is_new() && !super::failover::is_lost(state, volume))
-        {
-            let nodes = nodes_of(state, volume, &order);
-            let members = copied.iter().filter(|_| volume.options.copies > 0);
-            let names: Vec<String> = members.map(|member| member.name.clone()).collect();
-            if names != volume.group || !wanted(volume).eq(nodes.iter().copied()) || has_removed_node(volume)
-            {
-                nodes.iter().for_each(|node| *load.entry(*node).or_default() += 1);
-                changes.push(VolumeChange::PlaceCopies { name: volume.name.clone(), group: names, nodes });
+        let candidates = candidates(state, group, &copied, &copies_per_node, now, outcome);
+
+        for volume in volumes {
+            // Nothing is dropped or added while the copies may be all that is left.
+            if volume.is_new() || super::failover::is_lost(state, volume) {
+                continue;
             }
+
+            let nodes = choose_nodes(volume, &candidates, |node| state.node(node).is_some());
+            let mut copied_together = Vec::new();
+            if volume.options.copies > 0 {
+                copied_together.extend(copied.iter().map(|member| member.name.clone()));
+            }
+
+            let is_unchanged = copied_together == volume.group && wanted(volume).eq(nodes.iter().copied());
+            if is_unchanged && !names_removed_node(state, volume) {
+                continue;
+            }
+            for node in &nodes {
+                *copies_per_node.entry(*node).or_default() += 1;
+            }
+            changes.push(VolumeChange::PlaceCopies {
+                name: volume.name.clone(),
+                group: copied_together,
+                nodes,
+            });
         }
     }
-    for removed in state.removed_volumes().filter(|volume| has_removed_node(volume)) {
-        changes.push(VolumeChange::PlaceCopies {
-            name: removed.name.clone(),
-            group: Vec::new(),
-            nodes: Vec::new(),
-        });
+
+    // The record of a removed volume does not wait for a node that was removed too.
+    for removed in state.removed_volumes().filter(|volume| names_removed_node(state, volume)) {
+        let name = removed.name.clone();
+        changes.push(VolumeChange::PlaceCopies { name, group: Vec::new(), nodes: Vec::new() });
     }
 }
 
+/// How many of these volumes are to have a copy on a node.
+fn count_on(volumes: &[&Volume], node: &NodeId) -> usize {
+    volumes.iter().filter(|volume| volume.copies.get(node).is_some_and(|copy| copy.is_wanted)).count()
+}
+
 /// The nodes that may keep copies of a group, the best first.
-fn order(
+fn candidates(
     state: &State,
     group: &Group<'_>,
     copied: &[&Volume],
-    load: &BTreeMap<NodeId, usize>,
+    copies_per_node: &BTreeMap<NodeId, usize>,
     now: Timestamp,
     outcome: &mut Outcome,
 ) -> Vec<NodeId> {
     if copied.is_empty() {
         return Vec::new();
     }
-    let has =
-        |node: &NodeId| copied.iter().filter(|volume| wanted(volume).any(|known| known == *node)).count();
-    let mut suits = |node: &Node| {
-        if has(&node.id) == 0 {
-            return node.takes_tasks() && group.refusal(state, node, false).is_none();
+
+    let mut nodes = Vec::new();
+    for node in state.nodes().filter(|node| node.id != group.node) {
+        let has_copies = count_on(copied, &node.id) > 0;
+        let is_available = if has_copies { keeps_its_copies(node, now, outcome) } else { node.takes_tasks() };
+        if is_available && group.refusal(state, node, false).is_none() {
+            nodes.push(node.id);
         }
-        let replace_at = node.status_since.plus(REPLACE_AFTER);
-        if !node.is_ready() && replace_at > now {
-            outcome.look_again(replace_at);
-        }
-        let is_there = node.is_ready() || replace_at > now;
-        is_there && node.availability != Availability::Drain && group.refusal(state, node, false).is_none()
-    };
-    let mut nodes: Vec<NodeId> =
-        state.nodes().filter(|node| node.id != group.node && suits(node)).map(|node| node.id).collect();
+    }
+
     nodes.sort_by_cached_key(|node| {
+        let own = count_on(copied, node);
         let complete = copied.iter().filter(|volume| is_complete(volume, node)).count();
-        let others = if has(node) > 0 { 0 } else { load.get(node).copied().unwrap_or_default() };
-        (Reverse(has(node)), Reverse(complete), others)
+        let of_others = if own > 0 { 0 } else { copies_per_node.get(node).copied().unwrap_or_default() };
+        (Reverse(own), Reverse(complete), of_others)
     });
     nodes
 }
 
-/// All nodes that are to have a copy of one volume, by ID.
-fn nodes_of(state: &State, volume: &Volume, order: &[NodeId]) -> Vec<NodeId> {
+/// Whether a node that has copies is still a good place for them.
+fn keeps_its_copies(node: &Node, now: Timestamp, outcome: &mut Outcome) -> bool {
+    if !node.is_ready() {
+        let replace_at = node.status_since.plus(REPLACE_AFTER);
+        if replace_at <= now {
+            return false;
+        }
+        outcome.look_again(replace_at);
+    }
+    node.availability != Availability::Drain
+}
+
+/// All nodes that are to have a copy of one volume, sorted by ID. A complete copy on a node that is no candidate any more
+/// stays until its replacement is complete.
+fn choose_nodes(volume: &Volume, candidates: &[NodeId], exists: impl Fn(&NodeId) -> bool) -> Vec<NodeId> {
     let count = usize::from(volume.options.copies);
-    let mut nodes: Vec<NodeId> = order.iter().take(count).copied().collect();
-    let missing = count - nodes.iter().filter(|node| is_complete(volume, node)).count();
-    let is_stand_in =
-        |node: &NodeId| is_complete(volume, node) && state.node(node).is_some() && !nodes.contains(node);
-    let stand_ins: Vec<NodeId> = wanted(volume).filter(is_stand_in).take(missing).collect();
-    nodes.extend(stand_ins);
+    let mut nodes: Vec<NodeId> = candidates.iter().take(count).copied().collect();
+    let mut missing = count - nodes.iter().filter(|node| is_complete(volume, node)).count();
+
+    for node in wanted(volume) {
+        if missing > 0 && is_complete(volume, &node) && exists(&node) && !nodes.contains(&node) {
+            nodes.push(node);
+            missing -= 1;
+        }
+    }
+
     nodes.sort_unstable();
     nodes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::Ids;
+    use crate::object::volume::VolumeCopy;
+
+    fn copy(snapshot: &str) -> VolumeCopy {
+        VolumeCopy { is_wanted: true, snapshot: snapshot.to_owned(), ..VolumeCopy::default() }
+    }
+
+    #[test]
+    fn a_complete_copy_is_dropped_only_when_its_replacement_is_complete() {
+        let mut ids = Ids::new(1);
+        let [old, new] = [ids.node(), ids.node()];
+        let mut volume = Volume::default();
+        volume.options.copies = 1;
+        volume.copies = [(old, copy("1")), (new, copy(""))].into();
+
+        let chosen = choose_nodes(&volume, &[new], |_| true);
+        assert!(chosen.contains(&old) && chosen.contains(&new));
+        assert_eq!(choose_nodes(&volume, &[], |_| true), [old]);
+
+        volume.copies.insert(new, copy("2"));
+        assert_eq!(choose_nodes(&volume, &[new], |_| true), [new]);
+    }
+
+    #[test]
+    fn a_copy_on_a_removed_node_stands_in_for_nothing() {
+        let mut volume = Volume::default();
+        volume.options.copies = 1;
+        volume.copies = [(Ids::new(1).node(), copy("1"))].into();
+
+        assert_eq!(choose_nodes(&volume, &[], |_| false), []);
+    }
 }

@@ -11,7 +11,7 @@ use super::{name_obstacle, version_obstacle};
 use crate::command::VolumeChange;
 use crate::command::plan::Outcome;
 use crate::ids::NodeId;
-use crate::object::volume::{MoveLimits, MovePhase, VolumeMove};
+use crate::object::volume::{MoveLimits, MovePhase, VolumeMove, VolumeState};
 use crate::object::{Availability, Node, location};
 use crate::placement::PlacementError;
 use crate::state::State;
@@ -132,33 +132,28 @@ pub(super) fn drain(
     outcome: &mut Outcome,
 ) {
     let mut taken: BTreeMap<NodeId, u32> = BTreeMap::new();
+
     for group in groups.iter() {
-        let volumes = || group.names.iter().filter_map(|name| state.cluster_volume(name));
-        let failed = || {
-            volumes()
-                .filter_map(|volume| Some((volume, volume.move_failure.as_ref().filter(|it| it.is_drain)?)))
-        };
+        let mut failed: Vec<(&String, Timestamp)> = Vec::new();
+        for volume in group.names.iter().filter_map(|name| state.cluster_volume(name)) {
+            if let Some(failure) = volume.move_failure.as_ref().filter(|failure| failure.is_drain) {
+                failed.push((&volume.name, failure.at));
+            }
+        }
+
         if !is_drained(state, &group.node) {
-            changes.extend(
-                failed().map(|(volume, _)| VolumeChange::ClearMoveFailure { name: volume.name.clone() }),
-            );
+            for (name, _) in failed {
+                changes.push(VolumeChange::ClearMoveFailure { name: name.clone() });
+            }
             continue;
         }
-        // A task may be about to create a stack's new volume. Once none is left, the move creates it.
-        let is_being_created = |name: &String| {
-            let records = state.locations().filter(|record| record.name == *name && record.is_new);
-            let mut tasks = records.flat_map(|record| volume::tasks_with(state, record));
-            state.cluster_volume(name).is_none() && tasks.any(|task| task.holds_resources())
-        };
-        if volumes().any(|volume| volume.moving().is_some() || volume.fence().is_some() || volume.is_new())
-            || group.names.iter().any(is_being_created)
-        {
+        if group.names.iter().any(|name| is_busy(state, name)) {
             continue;
         }
-        if let Some(due) =
-            failed().map(|(_, failure)| failure.at.plus(DRAIN_RETRY)).max().filter(|due| *due > now)
-        {
-            outcome.look_again(due);
+
+        let retry_at = failed.iter().map(|(_, at)| at.plus(DRAIN_RETRY)).max();
+        if let Some(retry_at) = retry_at.filter(|retry_at| *retry_at > now) {
+            outcome.look_again(retry_at);
         } else if let Ok(target) = drain_target(state, group, &taken) {
             *taken.entry(target.id).or_default() += 1;
             changes.push(change(group, target.id, MoveLimits::default(), true));
@@ -166,8 +161,30 @@ pub(super) fn drain(
     }
 }
 
+/// Whether a volume is being created, moved or failed over.
+fn is_busy(state: &State, name: &str) -> bool {
+    if let Some(volume) = state.cluster_volume(name) {
+        return volume.moving().is_some() || volume.fence().is_some() || volume.is_new();
+    }
+
+    // A task may be about to create a stack's new volume. Once no such task is left, the move creates it.
+    let locations = state.locations().filter(|location| location.name == name && location.is_new);
+    locations.flat_map(|location| volume::tasks_with(state, location)).any(|task| task.holds_resources())
+}
+
 fn is_drained(state: &State, node: &NodeId) -> bool {
     state.node(node).is_some_and(|node| node.availability == Availability::Drain)
+}
+
+/// What the leader does next about a move.
+enum Step {
+    Wait,
+    /// The tasks stop, and the target fetches the rest.
+    Finish,
+    /// The tasks run on the source again.
+    Interrupt,
+    /// The move is given up, for this reason.
+    Abort(String),
 }
 
 /// Takes each move in progress a step further.
@@ -179,70 +196,87 @@ pub(super) fn advance(
     outcome: &mut Outcome,
 ) {
     for volume in state.cluster_volumes() {
-        let is_first = |moving: &&VolumeMove| moving.volumes.first() == Some(&volume.name);
-        let Some((moving, from)) = volume.moving().filter(is_first).zip(volume.node()) else {
+        let VolumeState::Moving { node, transfer, .. } = volume.state() else { continue };
+        // A change that names one volume of a move changes all of them.
+        if transfer.volumes.first() != Some(&volume.name) {
             continue;
-        };
+        }
+
         let name = volume.name.clone();
-        let attempt = moving.attempt;
-        changes.extend(match next(state, groups.find(&from, &name), moving, &from, now, outcome) {
-            Ok(Some(MovePhase::Finishing)) => Some(VolumeChange::FinishMove { name, attempt }),
-            Ok(Some(_)) => Some(VolumeChange::InterruptMove { name, attempt }),
-            Ok(None) => None,
-            Err(reason) => Some(VolumeChange::AbortMove { name, attempt, reason }),
-        });
+        let attempt = transfer.attempt;
+        match next_step(state, groups.find(node, &name), transfer, node, now, outcome) {
+            Step::Wait => {}
+            Step::Finish => changes.push(VolumeChange::FinishMove { name, attempt }),
+            Step::Interrupt => changes.push(VolumeChange::InterruptMove { name, attempt }),
+            Step::Abort(reason) => changes.push(VolumeChange::AbortMove { name, attempt, reason }),
+        }
     }
 }
 
-/// The phase that a move goes to, or why it is given up.
-fn next(
+fn next_step(
     state: &State,
     group: Option<&Group<'_>>,
-    moving: &VolumeMove,
+    transfer: &VolumeMove,
     from: &NodeId,
     now: Timestamp,
     outcome: &mut Outcome,
-) -> Result<Option<MovePhase>, String> {
-    let (source, target) =
-        state.node(from).zip(state.node(&moving.to)).ok_or("one of its nodes was removed")?;
-    let is_finishing = moving.phase == MovePhase::Finishing;
-    let mut is_over = |deadline: Timestamp| {
-        outcome.look_again(deadline);
-        deadline <= now
+) -> Step {
+    let (Some(source), Some(target)) = (state.node(from), state.node(&transfer.to)) else {
+        return Step::Abort("one of its nodes was removed".to_owned());
     };
+
     if let Some(down) = [source, target].into_iter().find(|node| !node.is_ready()) {
+        if transfer.phase == MovePhase::Finishing {
+            return Step::Interrupt;
+        }
         // A drain has other nodes to choose from.
-        let timeout = if moving.is_drain && down.id == target.id { DRAIN_RETRY } else { NODE_TIMEOUT };
-        return match is_finishing {
-            true => Ok(Some(MovePhase::Copying)),
-            false if is_over(down.status_since.plus(timeout)) => Err(format!("node {} is down", down.name)),
-            false => Ok(None),
-        };
+        let timeout = if transfer.is_drain && down.id == target.id { DRAIN_RETRY } else { NODE_TIMEOUT };
+        let reason = format!("node {} is down", down.name);
+        return abort_at(down.status_since.plus(timeout), reason, now, outcome);
     }
+
     // A node may report the anonymous volume of a new task after the tasks were told to stop.
-    let mut names =
-        group.filter(|_| moving.phase != MovePhase::Copying).into_iter().flat_map(|group| &group.names);
-    if let Some(other) = names.find(|name| !moving.volumes.contains(name)) {
-        return Err(format!("its tasks mount {} too by now", location::title(other)));
+    if transfer.phase != MovePhase::Copying
+        && let Some(group) = group
+        && let Some(other) = group.names.iter().find(|name| !transfer.volumes.contains(name))
+    {
+        return Step::Abort(format!("its tasks mount {} too by now", location::title(other)));
     }
-    if is_finishing {
-        return match moving.limits.max_pause.filter(|limit| is_over(moving.since.plus(*limit))) {
-            Some(limit) => Err(format!("its tasks were stopped for longer than --max-pause, {limit:?}")),
-            None => Ok(None),
-        };
+
+    if transfer.phase == MovePhase::Finishing {
+        let Some(limit) = transfer.limits.max_pause else { return Step::Wait };
+        let reason = format!("its tasks were stopped for longer than --max-pause, {limit:?}");
+        return abort_at(transfer.since.plus(limit), reason, now, outcome);
     }
-    if moving.is_drain && !is_drained(state, from) {
-        return Err(format!("node {} is no longer drained", source.name));
+    if transfer.is_drain && !is_drained(state, from) {
+        return Step::Abort(format!("node {} is no longer drained", source.name));
     }
-    let Some(group) = group.filter(|_| moving.phase == MovePhase::Precopied) else { return Ok(None) };
+
+    let (Some(group), MovePhase::Precopied) = (group, transfer.phase) else { return Step::Wait };
     if let Some(reason) = group.refusal(state, target, true) {
-        return Err(reason);
+        return Step::Abort(reason);
     }
-    // A job would have to start again. One that is in the group only to share a host may still be on another node.
-    let jobs = group.users.iter().filter(|user| user.service.spec.mode.is_job());
-    // A client that died before it started its one-off command would hold the move up for good.
-    let jobs = jobs.filter(|user| !user.service.spec.awaits_start());
-    let mut tasks = jobs.flat_map(|user| state.tasks_of_service(&user.service.id));
-    let is_in_use = tasks.any(|task| task.node == Some(*from) && task.holds_resources() && task.is_wanted());
-    Ok((!is_in_use).then_some(MovePhase::Finishing))
+    if has_running_job(state, group) { Step::Wait } else { Step::Finish }
+}
+
+fn abort_at(deadline: Timestamp, reason: String, now: Timestamp, outcome: &mut Outcome) -> Step {
+    outcome.look_again(deadline);
+    if deadline <= now { Step::Abort(reason) } else { Step::Wait }
+}
+
+/// Whether a job uses a group's data now. It would have to start again if it were stopped for a move.
+fn has_running_job(state: &State, group: &Group<'_>) -> bool {
+    for service in group.users.iter().map(|user| user.service) {
+        // A client that died before it started its one-off command would hold the move up for good.
+        if !service.spec.mode.is_job() || service.spec.awaits_start() {
+            continue;
+        }
+
+        // A job that is in the group only to share a host may still be on another node.
+        let mut tasks = state.tasks_of_service(&service.id);
+        if tasks.any(|task| task.node == Some(group.node) && task.holds_resources() && task.is_wanted()) {
+            return true;
+        }
+    }
+    false
 }

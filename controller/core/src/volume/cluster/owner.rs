@@ -17,27 +17,32 @@ use crate::volume::group::all_sources;
 struct Use<'a> {
     service: &'a Service,
     mount: &'a Mount,
-    /// Empty: it is of none.
+    /// The service's stack; empty if it has none.
     stack: &'a str,
 }
 
+/// The changes that bring each volume's owner and options in line with the services that mount it.
 pub(super) fn plan(state: &State) -> Vec<VolumeChange> {
     let mut changes = Vec::new();
+
     for (name, uses) in uses(state) {
         let Some(volume) = state.volume(&name) else { continue };
-        let mut ownership = Ownership { stack: owner(volume, &uses).to_owned(), ..volume.ownership.clone() };
-        if let Some(deciding) = deciding(&ownership, &uses) {
-            ownership.opts_out =
-                deciding.mount.volume.labels.get(OPT_OUT_LABEL).is_some_and(|value| value == "false");
-            if let Some(options) = options(volume, deciding) {
-                ownership.declared_by =
-                    if deciding.mount.is_of_cluster() { deciding.stack.to_owned() } else { String::new() };
-                changes.extend(
-                    (options != volume.options)
-                        .then(|| VolumeChange::Configure { name: name.clone(), options }),
-                );
+        let mut ownership = volume.ownership.clone();
+        owner(volume, &uses).clone_into(&mut ownership.stack);
+
+        if let Some(deciding) = deciding_use(&ownership, &uses) {
+            let opt_out = deciding.mount.volume.labels.get(OPT_OUT_LABEL);
+            ownership.opts_out = opt_out.is_some_and(|value| value == "false");
+
+            if let Some(options) = declared_options(volume, deciding) {
+                let declared_by = if deciding.mount.is_of_cluster() { deciding.stack } else { "" };
+                declared_by.clone_into(&mut ownership.declared_by);
+                if options != volume.options {
+                    changes.push(VolumeChange::Configure { name: name.clone(), options });
+                }
             }
         }
+
         if ownership != volume.ownership && state.records_disks() {
             changes.push(VolumeChange::Own { name, ownership });
         }
@@ -45,28 +50,32 @@ pub(super) fn plan(state: &State) -> Vec<VolumeChange> {
     changes
 }
 
-/// The stack that a volume belongs to; empty: none. No file names an anonymous one, so its label has to.
+/// The stack that a volume belongs to; empty if there is none. No file names an anonymous volume, so its label counts.
 #[must_use]
 pub fn stack_of(volume: &Volume) -> &str {
-    let labelled = volume.labels.get(STACK_LABEL).filter(|_| volume.ownership.stack.is_empty());
-    labelled.unwrap_or(&volume.ownership.stack)
+    if !volume.ownership.stack.is_empty() {
+        return &volume.ownership.stack;
+    }
+    volume.labels.get(STACK_LABEL).map_or("", String::as_str)
 }
 
+/// The mounts of all volumes, by the volume's name. One-off commands have no say.
 fn uses(state: &State) -> BTreeMap<String, Vec<Use<'_>>> {
     let mut all: BTreeMap<String, Vec<Use<'_>>> = BTreeMap::new();
-    let has_any = state.volumes().next().is_some();
-    for service in state
-        .services()
-        .take_while(|_| has_any)
-        .filter(|service| !crate::spec::container::is_one_off(&service.spec.container))
-    {
+    if state.volumes().next().is_none() {
+        return all;
+    }
+
+    for service in state.services() {
+        if crate::spec::container::is_one_off(&service.spec.container) {
+            continue;
+        }
+        let stack = service.spec.labels.get(STACK_LABEL).map_or("", String::as_str);
+
         for source in all_sources(&service.spec).filter(super::is_named_volume) {
-            let stack = service.spec.labels.get(STACK_LABEL).map_or("", String::as_str);
-            let is_meant = state.volume(&source.name).is_some_and(|volume| {
-                volume.is_cluster_wide()
-                    || state.location(stack, &source.name).is_some_and(|record| volume.is_meant_by(record))
-            });
-            if is_meant {
+            let Some(volume) = state.volume(&source.name) else { continue };
+            let location = state.location(stack, &source.name);
+            if volume.is_cluster_wide() || location.is_some_and(|location| volume.is_meant_by(location)) {
                 all.entry(source.name).or_default().push(Use { service, mount: source.mount, stack });
             }
         }
@@ -86,7 +95,7 @@ fn owner<'a>(volume: &'a Volume, uses: &[Use<'a>]) -> &'a str {
 }
 
 /// The mount that counts: the owner's newest, as a deploy changes one service after the other.
-fn deciding<'a>(ownership: &Ownership, uses: &'a [Use<'a>]) -> Option<&'a Use<'a>> {
+fn deciding_use<'a>(ownership: &Ownership, uses: &'a [Use<'a>]) -> Option<&'a Use<'a>> {
     let newest = |stack: &str| {
         let own = uses.iter().filter(|it| !stack.is_empty() && it.stack == stack);
         own.min_by_key(|it| (Reverse(it.service.revised_at), !it.mount.is_of_cluster()))
@@ -102,22 +111,59 @@ fn deciding<'a>(ownership: &Ownership, uses: &'a [Use<'a>]) -> Option<&'a Use<'a
         .or_else(|| others.filter(declares).min_by_key(|it| &it.service.spec.name))
 }
 
-/// `None`: the mount says nothing, and the options were given by hand.
-fn options(volume: &Volume, deciding: &Use<'_>) -> Option<Options> {
-    let declared = match deciding.mount.is_of_cluster() {
-        _ if !volume.is_cluster_wide() => return None,
-        true => Options::parse(&deciding.mount.volume.options).ok()?,
-        false if volume.ownership.declared_by.is_empty() => return None,
-        false => Options::default(),
+/// The options that a mount gives its volume. With `None` it says nothing, and the options that were given by hand stay.
+fn declared_options(volume: &Volume, deciding: &Use<'_>) -> Option<Options> {
+    if !volume.is_cluster_wide() {
+        return None;
+    }
+
+    let declared = if deciding.mount.is_of_cluster() {
+        Options::parse(&deciding.mount.volume.options).ok()?
+    } else if volume.ownership.declared_by.is_empty() {
+        return None;
+    } else {
+        // The file that declared the options no longer does.
+        Options::default()
     };
     Some(merged(&volume.options, declared, deciding.mount))
 }
 
-/// What a volume's options become. It never shrinks, and of an external one a file sets only the backups.
+/// What a volume's options become. A volume never shrinks, and of an external one a file sets only the backups.
 #[must_use]
 pub fn merged(current: &Options, declared: Options, mount: &Mount) -> Options {
-    match mount.volume.external {
-        true => Options { backup: declared.backup, ..current.clone() },
-        false => Options { size: declared.size.max(current.size), ..declared },
+    if mount.volume.external {
+        return Options { backup: declared.backup, ..current.clone() };
+    }
+    Options { size: declared.size.max(current.size), ..declared }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn options(size: u64, copies: u8) -> Options {
+        Options { size: Some(size), copies, ..Options::default() }
+    }
+
+    #[test]
+    fn a_file_sets_all_options_but_never_shrinks_a_volume() {
+        assert_eq!(merged(&options(20, 2), options(10, 1), &Mount::default()), options(20, 1));
+    }
+
+    #[test]
+    fn a_file_does_not_take_the_copies_of_an_external_volume_away() {
+        let mut external = Mount::default();
+        external.volume.external = true;
+        assert_eq!(merged(&options(20, 2), Options::default(), &external), options(20, 2));
+    }
+
+    #[test]
+    fn the_label_names_the_stack_of_a_volume_that_no_file_declares() {
+        let mut volume = Volume::default();
+        volume.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+        assert_eq!(stack_of(&volume), "shop");
+
+        volume.ownership.stack = "blog".to_owned();
+        assert_eq!(stack_of(&volume), "blog");
     }
 }
