@@ -11,14 +11,13 @@ use container_spec::task::TaskOptions;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::protection::DiskVolume;
-use controller_core::object::volume::MoveLimits;
-use controller_core::object::volume::Permitted;
+use controller_core::object::volume::{MoveLimits, Permitted};
 use controller_core::volume::cluster::group::Groups;
 use controller_core::volume::cluster::{moves, remedy};
 use controller_core::volume::protection;
 use controller_core::{
-    Command, Control, Ids, ImageSource, Input, STACK_LABEL, ServiceSpec, StackStep, State, Timestamp,
-    try_apply,
+    Command, Control, Ids, ImageSource, Input, Mode, STACK_LABEL, ServiceSpec, StackStep, State, TaskId,
+    Timestamp, try_apply,
 };
 use itest::rng::Rng;
 
@@ -31,6 +30,8 @@ const SECONDS: u64 = 400;
 const CALM_SECONDS: u64 = 150;
 /// Each is mounted by the service of its name.
 const VOLUMES: [&str; 2] = ["plain", "cluster"];
+/// A job that completes before the first fault, and must never run again.
+const JOB: &str = "seed";
 
 struct Cluster {
     rng: Rng,
@@ -45,6 +46,8 @@ struct Cluster {
     last_write: BTreeMap<String, u64>,
     /// The volumes that were removed with their services, until they are brought back.
     removed: BTreeSet<&'static str>,
+    /// The task that has run the job.
+    job_task: Option<TaskId>,
     story: Vec<String>,
 }
 
@@ -70,6 +73,7 @@ impl Cluster {
             states: Vec::new(),
             last_write: BTreeMap::new(),
             removed: BTreeSet::new(),
+            job_task: None,
             story: Vec::new(),
         };
         let begin = StackStep::Begin {
@@ -87,6 +91,12 @@ impl Cluster {
             });
         }
         VOLUMES.into_iter().for_each(|name| cluster.deploy(name));
+        cluster.create(ServiceSpec {
+            name: JOB.into(),
+            mode: Mode::ReplicatedJob,
+            replicas: 1,
+            ..ServiceSpec::default()
+        });
         cluster
     }
 
@@ -143,12 +153,15 @@ impl Cluster {
             &format!("src={name},dst=/data,volume-driver={driver}"),
             "/".as_ref(),
         ));
-        let mut spec = ServiceSpec {
+        self.create(ServiceSpec {
             name: name.into(),
             replicas: 1,
             options: TaskOptions { mounts, ..TaskOptions::default() }.into(),
             ..ServiceSpec::default()
-        };
+        });
+    }
+
+    fn create(&mut self, mut spec: ServiceSpec) {
         spec.container.image = "db".into();
         spec.labels.insert(STACK_LABEL.into(), "app".into());
         spec.container.labels.clone_from(&spec.labels);

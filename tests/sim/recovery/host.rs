@@ -11,7 +11,7 @@ use controller_core::{Command, Desired, Input, NodeId, STACK_LABEL, TaskId, Task
 use proto::v1::VolumeAssignment;
 use proto::v1::volume_assignment::Role;
 
-use super::Cluster;
+use super::{Cluster, JOB};
 use crate::world::Broken;
 
 #[derive(Debug, Clone, Default)]
@@ -152,6 +152,12 @@ impl Cluster {
             let name = &task.spec.service_name;
             let assigned = volumes.iter().find(|volume| volume.name == *name);
             let state = match assigned {
+                _ if name == JOB && task.desired == Desired::Running => {
+                    if *self.job_task.get_or_insert(task.task) != task.task {
+                        return Err(Broken::new("a job runs once", format!("host {host} runs it again")));
+                    }
+                    TaskState::Complete
+                }
                 _ if machine.running.contains_key(&task.task) => TaskState::Running,
                 _ if task.desired > Desired::Running || task.state == TaskState::Running => {
                     TaskState::Shutdown
