@@ -5,6 +5,7 @@ use agent_engine::{FoundData, VolumeInUse};
 use agent_node::error;
 use agent_supervisor::writers::writers;
 use agent_task::overlap::{Data, Writer};
+use data_gate::{Command, Permit};
 use proto::v1::volumes_server::Volumes;
 use proto::{Reply, Responses, Streaming, v1};
 use tonic::{Request, Response, Status};
@@ -49,7 +50,7 @@ impl Volumes for Api {
             let released = self.volumes.release(&request.name, is_in_cluster).await;
             released.map_err(|fault| error::engine(&fault.into()))?;
             self.engine
-                .remove_volume(&request.name, removal(request.now))
+                .remove_volume(&request.name, removal(request.now), removal_permit(request.now))
                 .await
                 .map_err(|fault| error::engine(&fault))?;
             Ok(v1::RemoveVolumeResponse {})
@@ -79,7 +80,7 @@ impl Volumes for Api {
         traced("PruneVolumes", request, async |request| {
             let names = self
                 .engine
-                .prune_volumes(request.all, removal(request.now))
+                .prune_volumes(request.all, removal(request.now), removal_permit(request.now))
                 .await
                 .map_err(|fault| error::engine(&fault))?;
             Ok(v1::PruneVolumesResponse { names })
@@ -88,13 +89,17 @@ impl Volumes for Api {
     }
 
     async fn list_trash(&self, request: Request<v1::ListTrashRequest>) -> Reply<v1::ListTrashResponse> {
-        traced("ListTrash", request, async |_| Ok(v1::ListTrashResponse { entries: self.volumes.trash() }))
-            .await
+        traced("ListTrash", request, async |_| {
+            Ok(v1::ListTrashResponse { entries: self.volumes.measured_trash().await })
+        })
+        .await
     }
 
     async fn empty_trash(&self, request: Request<v1::EmptyTrashRequest>) -> Reply<v1::EmptyTrashResponse> {
         let volumes = self.volumes.clone();
-        to_its_end(async move { Ok(volumes.empty_trash(&request.get_ref().keys).await?) }).await?;
+        #[expect(clippy::disallowed_methods, reason = "EmptyTrash names each entry")]
+        let permit = Permit::for_command(Command::Purge);
+        to_its_end(async move { Ok(volumes.empty_trash(&request.get_ref().keys, permit).await?) }).await?;
         Ok(Response::new(v1::EmptyTrashResponse {}))
     }
 
@@ -103,7 +108,10 @@ impl Volumes for Api {
         request: Request<v1::RenameVolumeRequest>,
     ) -> Reply<v1::RenameVolumeResponse> {
         let volumes = self.volumes.clone();
-        to_its_end(async move { Ok(volumes.rename(request.into_inner()).await?) }).await?;
+        let v1::RenameVolumeRequest { from, name, replace } = request.into_inner();
+        #[expect(clippy::disallowed_methods, reason = "RenameVolume says whether to replace")]
+        let permit = if replace { Some(Permit::for_command(Command::Replace)) } else { None };
+        to_its_end(async move { Ok(volumes.rename(&from, &name, permit).await?) }).await?;
         Ok(Response::new(v1::RenameVolumeResponse {}))
     }
 
@@ -131,6 +139,11 @@ async fn to_its_end(work: impl Future<Output = Result<(), Status>> + Send + 'sta
 
 fn removal(now: bool) -> Removal {
     if now { Removal::Now } else { Removal::ToTrash }
+}
+
+#[expect(clippy::disallowed_methods, reason = "for RemoveVolume and PruneVolumes")]
+fn removal_permit(now: bool) -> Permit {
+    Permit::for_command(if now { Command::Purge } else { Command::Remove })
 }
 
 async fn create(api: &Api, request: v1::CreateVolumeRequest) -> Result<v1::CreateVolumeResponse, Status> {

@@ -1,4 +1,5 @@
-//! What all parts of the engine share, and none of them owns: the clock, new IDs, the event log, cancellation, current problems.
+//! What all parts of the engine share, and none of them owns: the clock, new IDs, the event log, cancellation, current problems,
+//! and the room that its own work leaves on the disk.
 #![forbid(unsafe_code)]
 
 pub mod caller;
@@ -6,6 +7,7 @@ pub mod counted;
 pub mod events;
 pub mod opaque;
 pub mod problems;
+pub mod space;
 
 use std::io::Read;
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use agent_engine::content::Digest;
 use agent_engine::image::{CacheFilter, CachedStep};
+use agent_engine::space::Work;
 use agent_engine::{Engine, EngineError};
 use buildkit::control::{
     BuildHistoryRecord, BuildResultInfo, Descriptor, Exporter, SolveRequest, StatusResponse,
@@ -16,7 +17,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use crate::client::Client;
-use crate::error::{Error, Result};
+use crate::error::{Error, Failure, Result};
 use crate::export::provenance::Provenance;
 use crate::export::{Exports, Response};
 use crate::frontend::Bridge;
@@ -55,11 +56,15 @@ impl Builder {
     #[must_use]
     pub fn new(engine: Engine) -> Self {
         let history = History(engine.config().data_dir.join("build-history"));
-        Self(Arc::new(Shared {
-            worker: Arc::new(Worker::new(engine)),
-            history,
-            jobs: watch::Sender::default(),
-        }))
+        let worker = Arc::new(Worker::new(engine));
+
+        let weak = Arc::downgrade(&worker);
+        worker.engine.add_build_cache(move || {
+            if let Some(worker) = weak.upgrade() {
+                worker.contexts.clear();
+            }
+        });
+        Self(Arc::new(Shared { worker, history, jobs: watch::Sender::default() }))
     }
 
     /// Removes steps from the build cache, and returns them. Without a filter, cached contexts are removed too.
@@ -109,7 +114,11 @@ impl Builder {
         }
         Box::pin(async move {
             let mut running = Running::new(self, &request);
-            let outcome = self.run(operator, request, &mut running).await;
+            let engine = &self.0.worker.engine;
+            let work = Work::new("the build", &engine.config().data_dir);
+            let guarded = engine.space().run(work, self.run(operator, request, &mut running).boxed()).await;
+
+            let outcome = guarded.unwrap_or_else(|refusal| Err(Failure::NoRoom(refusal).into()));
             running.outcome = Some(outcome.clone());
             outcome
         })

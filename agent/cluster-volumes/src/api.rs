@@ -4,13 +4,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_base::now_ms;
-use agent_engine::storage::{Error, image, restic, rsync};
+use agent_engine::storage::{image, restic, rsync};
 use agent_engine::volume::{Role, Stored};
+use data_gate::{Command, Permit, node};
 use proto::v1::volume_data_server::VolumeData;
 use proto::{Reply, Responses, v1};
 use tonic::{Request, Response, Status};
 
-use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
+use super::{Assigned, ClusterVolumes, Fault, room, snapshot_name};
 
 /// How long the changes of a volume are watched, to tell how much would be left for the pause.
 const SAMPLE: Duration = Duration::from_secs(1);
@@ -70,18 +71,9 @@ impl ClusterVolumes {
                 )));
             }
         }
-        let has = stored.and_then(|stored| stored.image.size()).map_or(0, |has| has + image::RESERVE);
-        self.check_free_space((size + image::RESERVE).saturating_sub(has)).await
-    }
 
-    pub(super) async fn check_free_space(&self, needed: u64) -> Result<(), Fault> {
-        let dir = &self.0.engine.config().data_dir;
-        match disk::Room::on(dir).map_err(Error::host("examine", dir))?.free {
-            free if free < needed && free + self.trash_bytes().await < needed => Err(Fault::refused(
-                format!("it needs {}, and {} are free", mebibytes(needed), mebibytes(free)),
-            )),
-            _ => Ok(()),
-        }
+        let has = stored.and_then(|stored| stored.image.size());
+        self.check_room_for_image(&request.name, room::needs_of_image(has, size))
     }
 
     async fn plan_move(&self, name: &str) -> Result<v1::PlanVolumeMoveResponse, Fault> {
@@ -98,7 +90,11 @@ impl ClusterVolumes {
             tokio::time::sleep(SAMPLE).await;
             image.snapshot(&names[1]).await?;
             let changed = image.difference(&names[1], Some(&names[0])).await?;
-            image.delete_subvolumes(&names.map(|name| image.snapshot_path(&name))).await?;
+            if let Some(permit) =
+                node::outdated_snapshot(node::Snapshot { is_of_user: false, is_needed: false })
+            {
+                self.store().delete_automatic_snapshots(&stored, &names, permit).await?;
+            }
             (image.used().unwrap_or_default(), changed)
         } else {
             let directory = self.directory(stored.data);
@@ -124,10 +120,7 @@ impl ClusterVolumes {
                 mebibytes(stored.image.used().unwrap_or_default())
             )));
         }
-        if self.check_free_space(size - has).await.is_ok() {
-            self.reclaim(size - has).await;
-        }
-        self.using(&assigned, async { Ok(stored.image.grow(size).await?) }).await
+        self.using(&assigned, self.grow_image(&stored, size)).await
     }
 
     async fn snapshot(&self, volume: &str, label: String) -> Result<String, Fault> {
@@ -248,9 +241,13 @@ impl VolumeData for ClusterVolumes {
         &self,
         request: Request<v1::RemoveSnapshotRequest>,
     ) -> Reply<v1::RemoveSnapshotResponse> {
-        let (_, stored) = self.held(&request.get_ref().volume).await?;
-        let path = stored.image.snapshot_path(&self.find_snapshot(&stored, &request.get_ref().name).await?);
-        stored.image.delete_subvolumes(&[path]).await.map_err(Fault::from)?;
+        let v1::RemoveSnapshotRequest { volume, name: label } = request.into_inner();
+        let (_, stored) = self.held(&volume).await?;
+        let snapshot = self.find_snapshot(&stored, &label).await?;
+
+        #[expect(clippy::disallowed_methods, reason = "RemoveSnapshot names the snapshot")]
+        let permit = Permit::for_command(Command::RemoveSnapshot);
+        self.store().delete_snapshot(&stored, &snapshot, &label, permit).await.map_err(Fault::from)?;
         Ok(Response::new(v1::RemoveSnapshotResponse {}))
     }
 

@@ -1,8 +1,9 @@
 //! Imports and exports of volumes, as tar archives.
 
 use agent_engine::storage::{Error, archive};
-use agent_engine::volume::{Stored, VolumeError};
+use agent_engine::volume::{Origin, Stored, VolumeError};
 use container_spec::mount::cluster::MAX_SIZE;
+use disk::Amount;
 use proto::Streaming;
 use proto::v1::{ExportVolumeResponse, ImportVolumeRequest};
 use tokio::io::AsyncReadExt as _;
@@ -26,11 +27,16 @@ impl ClusterVolumes {
                 _ => Err(Error::Refused("the archive broke off".to_owned())),
             }
         });
-        let staged = self.stage(&first.name).await?;
-        let unpack = |data: std::path::PathBuf| async move {
-            Ok(archive::unpack(pieces, &data, first.is_wrapped).await?)
+
+        let staged = self.stage_for(&first.name, Origin::FetchedForImport).await?;
+        let stored = &staged.stored;
+        let unpack = |data: std::path::PathBuf| {
+            let needs = std::future::ready(Amount::bytes(first.expected_bytes));
+            self.write_to_volume(stored, needs, async move {
+                Ok(archive::unpack(pieces, &data, first.is_wrapped).await?)
+            })
         };
-        self.fill(&staged.stored, first.size_bytes.min(MAX_SIZE), unpack).await?;
+        self.fill(stored, first.size_bytes.min(MAX_SIZE), unpack).await?;
         staged.keep().await
     }
 
@@ -68,9 +74,9 @@ impl ClusterVolumes {
         // A slow reader must not keep containers frozen, so a volume that may be written is copied first.
         let may_change =
             !self.0.engine.running_with(name).await.is_empty() || !self.store().services(name).is_empty();
-        let copy = if may_change { Some(self.stage(name).await?) } else { None };
+        let copy = if may_change { Some(self.stage_for(name, Origin::CopiedForExport).await?) } else { None };
         if let Some(copy) = &copy {
-            self.clone_into(stored, "", &copy.stored.data).await?;
+            self.clone_into(stored, "", &copy.stored, &copy.stored.data).await?;
         }
         let data = &copy.as_ref().map_or(stored, |copy| &copy.stored).data;
         let expected_bytes = self.directory(data.clone()).bytes_changed_since(0).await?;

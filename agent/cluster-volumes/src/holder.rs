@@ -7,6 +7,7 @@ use agent_engine::boot_ms;
 use agent_engine::storage::rsync::Mirror;
 use agent_engine::volume::{Mark, Role, Stored, VolumeConfig};
 use agent_task::volume as rules;
+use data_gate::node;
 use proto::v1::volume_report::Kind;
 use proto::v1::{VolumeAssignment, VolumeReport};
 
@@ -26,7 +27,7 @@ impl ClusterVolumes {
         let name = &assigned.name;
         let store = self.store();
         if store.stored(name).is_some() {
-            store.remove_marked(name).await?;
+            store.delete(name, self.unfinished(name)?).await?;
         }
         let config =
             VolumeConfig { name: name.clone(), labels: assigned.labels.clone(), ..VolumeConfig::default() };
@@ -37,7 +38,7 @@ impl ClusterVolumes {
             None => Ok(()),
         };
         if let Err(fault) = Box::pin(self.fill(&stored, assigned.size_bytes, fill)).await {
-            store.remove_marked(name).await?;
+            store.delete(name, self.unfinished(name)?).await?;
             return Err(fault);
         }
         Ok(store.set_mark(name, Some(mark(assigned, Role::Live))).await?)
@@ -61,7 +62,7 @@ impl ClusterVolumes {
         self.update_mark(assigned, stored.mark).await?;
         if stored.is_image {
             self.store().mount_image(name).await?;
-            stored.image.grow(assigned.size_bytes).await?;
+            self.grow_image(&stored, assigned.size_bytes).await?;
         } else if assigned.size_bytes != 0
             && assigned.r#move.is_none()
             && (assigned.is_applied || !assigned.error.is_empty())
@@ -140,8 +141,12 @@ impl ClusterVolumes {
                 tokio::time::sleep(10 * super::POLL).await;
             }
             self.retire_for_now(name, stored.mark).await?;
-            mirror.pass(&source, 0, true).await?;
-            Ok(self.store().switch_to_image(name).await?)
+
+            let last_pass = mirror.pass(&source, 0, true).await;
+            match node::moved(last_pass.is_ok()) {
+                Some(permit) => Ok(self.store().switch_to_image(name, permit).await?),
+                None => Ok(last_pass?),
+            }
         };
         let is_same = |now: &VolumeAssignment, was: &VolumeAssignment| {
             rules::is_same_part(now, was) && now.r#move.is_none() && now.revision == was.revision
@@ -150,10 +155,11 @@ impl ClusterVolumes {
             outcome = Box::pin(converted) => outcome,
             () = self.changed(assigned, is_same) => Err(Fault::Busy(String::new())),
         };
-        if outcome.as_ref().is_err_and(|fault| !matches!(fault, Fault::Busy(_)))
-            && self.store().stored(name).is_some_and(|now| !now.is_image)
-        {
-            stored.image.delete().await?;
+
+        let has_failed = outcome.as_ref().is_err_and(|fault| !matches!(fault, Fault::Busy(_)));
+        let is_image_live = self.store().stored(name).is_none_or(|now| now.is_image);
+        if has_failed && let Some(permit) = node::unfinished(is_image_live) {
+            self.store().delete_image(stored, permit).await?;
         }
         self.update_mark(assigned, self.store().stored(name).and_then(|now| now.mark)).await?;
         outcome

@@ -16,16 +16,19 @@ mod backup_api;
 mod container_move;
 mod controllers;
 mod copy_age;
+mod eviction;
 mod fill;
 mod holder;
 mod inventory;
 mod mount_points;
 mod pull;
 mod repository;
+mod room;
 mod round;
 mod serve;
 mod snapshot_name;
 mod trash;
+mod trash_report;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +36,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use agent_base::space::NoRoom;
 use agent_distribution::fetch::Fetcher;
 use agent_engine::container::mount::Mount;
 use agent_engine::storage::rsync::Directory;
@@ -43,6 +47,7 @@ use agent_node::error::{self, describe};
 use agent_task::volume as rules;
 use agent_task::volume::OnDisk;
 use container_spec::task::SLOT_LABEL;
+use data_gate::{Permit, node};
 use parking_lot::Mutex;
 use proto::v1::volume_assignment::Role as AssignedRole;
 use proto::v1::{VolumeAssignment, VolumeAssignments};
@@ -83,6 +88,14 @@ pub enum Fault {
     /// This node has no such volume or snapshot.
     #[error("{0}")]
     NotFound(String),
+    /// The node's disk is too full for it.
+    #[error(transparent)]
+    NoRoom(#[from] Box<NoRoom>),
+    /// The gate has not permitted an act on the volume of this name.
+    #[error(
+        "volume {0} may have data that exists nowhere else, so the node leaves it as it is; see `ctl volume inspect {0}`"
+    )]
+    NotPermitted(String),
 }
 
 impl Fault {
@@ -251,10 +264,12 @@ impl ClusterVolumes {
                 self.recover_container_moves(),
                 self.store().save_services(),
                 self.keep_trash(),
+                self.measure_trash(),
                 self.report_trash()
             )
         };
         stop.run_until_cancelled(Box::pin(all)).await;
+        self.store().save_trash_ages().await;
     }
 
     /// Reads volumes as they are at one instant.
@@ -291,6 +306,13 @@ impl ClusterVolumes {
 
     fn store(&self) -> &Volumes {
         self.0.engine.volume_store()
+    }
+
+    /// Permits deleting or rewriting a volume that is still hidden from containers, as it is while it is being filled.
+    fn unfinished(&self, name: &str) -> Result<Permit, Fault> {
+        let mark = self.store().stored(name).and_then(|stored| stored.mark);
+        let is_live = mark.is_none_or(|mark| mark.role != Role::Copy);
+        node::unfinished(is_live).ok_or_else(|| Fault::NotPermitted(name.to_owned()))
     }
 
     fn assignment(&self, name: &str) -> Option<Assigned> {

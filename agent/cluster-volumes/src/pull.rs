@@ -9,6 +9,7 @@ use agent_engine::storage::rsync::{Mirror, Source};
 use agent_engine::storage::{Error, large_file, tool};
 use agent_engine::volume::{Mark, Stored, VolumeConfig};
 use agent_identity::peer;
+use disk::Amount;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use proto::Streaming;
@@ -230,18 +231,25 @@ impl Remote {
         }
         Ok(())
     }
+}
 
+impl ClusterVolumes {
+    /// One pass of a directory's transfer into `target`, if the disk has room for it.
     pub(super) async fn fetch_files(
         &self,
+        remote: &Remote,
+        target: &Stored,
         mirror: &mut Mirror,
         opened: &OpenedVolume,
         is_final: bool,
     ) -> Result<(), Fault> {
-        Ok(mirror.pass(self, opened.clock_ms, is_final).await?)
-    }
-}
+        let whole = Amount { bytes: opened.expected_bytes, inodes: opened.expected_inodes };
+        let needs = self.needs_of_transfer(target, whole).await;
 
-impl ClusterVolumes {
+        let pass = async { Ok(mirror.pass(remote, opened.clock_ms, is_final).await?) };
+        self.write_to_disk(target, needs, pass).await
+    }
+
     pub(super) async fn dial(&self, node_id: &str, address: &str) -> Result<Client, Fault> {
         let channel = peer::dial(&*self.identity()?, node_id, address).await.map_err(Fault::interrupted)?;
         Ok(TransferClient::new(channel))
@@ -287,10 +295,10 @@ impl ClusterVolumes {
         }
         if opened.size_bytes != 0 && !stored.is_image {
             self.format(&stored, opened.size_bytes).await?;
-            store.switch_to_image(name).await?;
+            store.switch_to_image(name, self.unfinished(name)?).await?;
         } else if opened.size_bytes != 0 {
-            stored.image.delete_subvolumes(&[stored.image.live()]).await?;
-            stored.image.grow(opened.size_bytes).await?;
+            store.delete_live_data(&stored, self.unfinished(name)?).await?;
+            self.grow_image(&stored, opened.size_bytes).await?;
         }
         Ok(store.stored(name).unwrap_or(stored))
     }

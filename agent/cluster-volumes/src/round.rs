@@ -12,7 +12,9 @@ use agent_engine::storage::{Error, tool};
 use agent_engine::volume::{Mark, Role as MarkRole, Stored};
 use agent_node::error::of_service_image;
 use agent_task::volume as rules;
-use agent_task::volume::Step;
+use agent_task::volume::{OnDisk, Step};
+use data_gate::{Permit, node};
+use disk::Amount;
 use proto::v1::volume_assignment::Role;
 use proto::v1::volume_report::Kind;
 use proto::v1::{MoveImage, OpenVolumesRequest, OpenedVolume, PeerNode, VolumeAssignment, VolumeReport};
@@ -126,6 +128,7 @@ impl ClusterVolumes {
         };
         let error = match fault {
             Fault::Storage(error) if error.is_full() => "the target has no space left".to_owned(),
+            Fault::NoRoom(refusal) => format!("the target has no space left: {refusal}"),
             other => other.to_string(),
         };
         self.report(reports(group, kind, |report| report.error.clone_from(&error))).await;
@@ -355,26 +358,29 @@ impl ClusterVolumes {
                 .mirrors
                 .entry(assigned.name.clone())
                 .or_insert_with(|| Mirror::new(stored.data.clone()));
-            return remote.fetch_files(mirror, opened, is_final).await;
+            return self.fetch_files(remote, &stored, mirror, opened, is_final).await;
         }
-        match remote.fetch_snapshots(&stored, opened).await {
+
+        // Snapshots pass through a file on the node's disk. Those of the last pass do not, and stopped tasks wait for them.
+        let has_all = opened.snapshots.iter().all(|name| stored.image.snapshot_path(name).exists());
+        let fetch = Box::pin(remote.fetch_snapshots(&stored, opened));
+        let fetched = if is_final || has_all {
+            fetch.await
+        } else {
+            self.write_to_disk(&stored, Amount::default(), fetch).await
+        };
+        match fetched {
             Err(Fault::Storage(error)) if error.is_full() => {
                 return self.make_room(assigned, &stored, error).await;
             }
             other => other?,
         }
+
         if is_final || opened.is_resumed || opened.snapshots.is_empty() {
             return Ok(());
         }
-        let may_be_promoted = |name: &str| {
-            assigned.copy_interval_ms != 0
-                && snapshot_name::label(name).is_none()
-                && rules::copy_keeps(name, &assigned.snapshot)
-        };
-        Ok(stored
-            .image
-            .prune(|name| opened.snapshots.iter().any(|listed| listed == name) || may_be_promoted(name))
-            .await?)
+        let permit_for = |name: &str| outdated_on_copy(name, &opened.snapshots, assigned);
+        Ok(self.store().prune_snapshots(&stored, permit_for).await?)
     }
 
     /// An image may have no room for a whole snapshot beside the old ones. They go once the controllers no longer count on them.
@@ -388,8 +394,14 @@ impl ClusterVolumes {
         }
         self.report(vec![report(assigned, Kind::Copied)]).await;
         self.changed(assigned, |now, _| !now.snapshot.is_empty()).await;
-        if self.assignment(&assigned.name).is_some_and(|now| rules::is_same_part(&now, assigned)) {
-            stored.image.prune(|_| false).await?;
+
+        let now = self.assignment(&assigned.name);
+        let is_given_up =
+            now.is_some_and(|now| rules::is_same_part(&now, assigned) && now.snapshot.is_empty());
+        if let OnDisk::Cluster { id, epoch, is_live } = on_disk(self.store().stored(&assigned.name).as_ref())
+            && let Some(permit) = node::restart_copy(node::Data { id, epoch, is_live }, is_given_up)
+        {
+            self.store().prune_snapshots(stored, |_| Some(permit)).await?;
             stored.image.reclaim().await?;
         }
         Err(Fault::Busy(String::new()))
@@ -398,4 +410,40 @@ impl ClusterVolumes {
 
 pub(crate) fn mark(assigned: &VolumeAssignment, role: MarkRole) -> Mark {
     Mark { id: assigned.id, epoch: assigned.epoch, role, needs_lease: false, is_plain: assigned.is_plain }
+}
+
+/// Permits deleting a snapshot of a copy that its volume has not `listed`, and that no failover could start from.
+fn outdated_on_copy(snapshot: &str, listed: &[String], assigned: &VolumeAssignment) -> Option<Permit> {
+    let is_listed = listed.iter().any(|name| name == snapshot);
+    let has_label = snapshot_name::label(snapshot).is_some();
+    let may_be_promoted =
+        assigned.copy_interval_ms != 0 && !has_label && rules::copy_keeps(snapshot, &assigned.snapshot);
+
+    node::outdated_snapshot(node::Snapshot {
+        is_of_user: has_label && is_listed,
+        is_needed: is_listed || may_be_promoted,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_keeps_what_its_volume_lists_and_what_a_failover_could_start_from() {
+        let [old, known, newer, newest] = [1, 2, 3, 4].map(|time| snapshot_name::new(1, time, ""));
+        let [kept, removed] = ["kept", "removed"].map(|label| snapshot_name::new(1, 3, label));
+        let listed = [kept.clone(), newest.clone()];
+        let copy = VolumeAssignment { copy_interval_ms: 1000, snapshot: known.clone(), ..Default::default() };
+
+        for name in [&known, &newer, &newest, &kept] {
+            assert_eq!(outdated_on_copy(name, &listed, &copy), None, "{name}");
+        }
+        for name in [&old, &removed] {
+            assert!(outdated_on_copy(name, &listed, &copy).is_some(), "{name}");
+        }
+
+        let target_of_move = VolumeAssignment { copy_interval_ms: 0, ..copy };
+        assert!(outdated_on_copy(&newer, &listed, &target_of_move).is_some());
+    }
 }

@@ -8,6 +8,7 @@ use agent_distribution::peer::pace::Pace;
 use agent_engine::storage::rsync;
 use agent_engine::volume::{Role, Stored};
 use agent_identity::server;
+use data_gate::node;
 use futures::{Stream, StreamExt as _};
 use proto::v1::transfer_server::Transfer;
 use proto::v1::{self, OpenedVolume, TransferData, VolumeClaim, WantedVolume};
@@ -18,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::{Request, Response, Status};
 
-use super::{Assigned, ClusterVolumes, Fault, POLL, snapshot_name};
+use super::{Assigned, ClusterVolumes, Fault, POLL, room, snapshot_name};
 
 /// The most bytes in one message.
 pub(crate) const PIECE: usize = 256 << 10;
@@ -176,7 +177,9 @@ impl ClusterVolumes {
                 rsync::check_host().await?;
                 let directory = self.directory(stored.data);
                 volume.clock_ms = directory.clock_ms().await?;
-                volume.expected_bytes = directory.bytes_changed_since(0).await?;
+                let needs = room::needs_of_copy(&directory.path).await;
+                volume.expected_bytes = needs.bytes;
+                volume.expected_inodes = needs.inodes;
             }
             opened.push(volume);
         }
@@ -271,9 +274,15 @@ impl ClusterVolumes {
             memory.pinned.values().flatten().cloned().collect::<Vec<_>>()
         });
         kept.extend(assigned.kept_snapshots.iter().chain(all.iter().rev().take(KEPT_NEWEST - 1)).cloned());
-        let keep =
-            |name: &str| snapshot_name::label(name).is_some() || kept.iter().any(|other| other == name);
-        if prune && let Err(error) = offer.stored.image.prune(keep).await {
+
+        let permit_for = |name: &str| {
+            let is_of_user = snapshot_name::label(name).is_some();
+            node::outdated_snapshot(node::Snapshot {
+                is_of_user,
+                is_needed: kept.iter().any(|other| other == name),
+            })
+        };
+        if prune && let Err(error) = self.store().prune_snapshots(&offer.stored, permit_for).await {
             tracing::debug!(volume = assigned.name, %error, "cannot delete old snapshots yet");
         }
     }

@@ -1,149 +1,217 @@
-//! This node's trash: emptied in time, reported to the controllers, and given names again.
+//! This node's trash: listed for users, emptied when its day is over or the disk is full, and given names again.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use agent_base::now_ms;
-use agent_engine::volume::{Stored, VolumeError, is_set_aside};
-use container_spec::mount::backup::GRACE_PERIOD;
+use agent_base::{now_ms, problems, space};
+use agent_engine::volume::{self, Origin, VolumeError};
+use data_gate::Permit;
+use data_gate::node::{self, TRASH_PERIOD};
+use disk::{Level, Room};
+use proto::v1::trash_entry::Origin as WireOrigin;
 use proto::v1::volume_assignment::Role;
-use proto::v1::{DiskVolume, RenameVolumeRequest, ReportTrashRequest, TrashEntry};
+use proto::v1::{DiskVolume, TrashEntry};
 
-use super::{ClusterVolumes, Fault, archive, controllers, inventory};
+use super::eviction::{self, Candidate};
+use super::{ClusterVolumes, Fault, POLL, archive, inventory};
 
-/// Between two looks at the disk.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(2);
-/// A prune removes many volumes, which are reported together.
-const REPORT_PAUSE: Duration = Duration::from_millis(500);
-const MAX_REPORTED: usize = 1000;
+/// Between two looks at the disk, however full it is.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+/// A crash makes the trash keep its entries longer by at most this.
+const SAVE_INTERVAL: Duration = Duration::from_secs(600);
+/// How long a list waits for the sizes of new entries.
+const SIZE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// An entry as users and controllers see it at the time `now_ms`.
+pub(crate) fn to_wire(entry: &volume::TrashEntry, now_ms: u64) -> TrashEntry {
+    let origin = match entry.origin {
+        _ if entry.is_unused => WireOrigin::Unused,
+        None => WireOrigin::Unspecified,
+        Some(Origin::Removed) => WireOrigin::Removed,
+        Some(Origin::Replaced) => WireOrigin::Replaced,
+        Some(Origin::ReplacedByRestore) => WireOrigin::ReplacedByRestore,
+        Some(Origin::ReplacedByImport) => WireOrigin::ReplacedByImport,
+        Some(Origin::ReplacedByRename) => WireOrigin::ReplacedByRename,
+        Some(Origin::ReplacedByUndelete) => WireOrigin::ReplacedByUndelete,
+        Some(Origin::FetchedForRestore | Origin::FetchedForImport | Origin::CopiedForExport) => {
+            WireOrigin::Unused
+        }
+        Some(Origin::Unrecorded) => WireOrigin::Unrecorded,
+    };
+    let left_ms = u64::try_from(TRASH_PERIOD.saturating_sub(entry.kept).as_millis()).unwrap_or_default();
+
+    TrashEntry {
+        key: entry.key().to_owned(),
+        volume: Some(DiskVolume { name: entry.name.clone(), ..inventory::describe(&entry.stored) }),
+        removed_at_ms: entry.at_ms,
+        expires_at_ms: now_ms + left_ms,
+        origin: origin.into(),
+        used_bytes: entry.size.map(|size| size.bytes),
+    }
+}
+
+/// Shows an early deletion in `ctl info` and `ctl status` when the controllers cannot record it.
+pub(crate) fn warn_of_eviction(volume: &str) {
+    let summary = format!("volume {volume} was deleted from the trash early, because the disk was full");
+    problems::incident(&format!("trash {volume}"), summary);
+}
 
 impl ClusterVolumes {
-    /// Oldest first.
-    pub fn trash(&self) -> Vec<TrashEntry> {
-        let shown = |entry: agent_engine::volume::TrashEntry| TrashEntry {
-            volume: Some(DiskVolume { name: entry.name, ..inventory::describe(&entry.stored) }),
-            key: entry.stored.config.name,
-            removed_at_ms: entry.at_ms,
-            expires_at_ms: entry.at_ms + GRACE_PERIOD.as_secs() * 1000,
-        };
-        self.store().trash_entries().into_iter().map(shown).collect()
+    /// The trash, oldest first. It waits a moment for the sizes of entries that have just arrived.
+    pub async fn measured_trash(&self) -> Vec<TrashEntry> {
+        let began = Instant::now();
+        loop {
+            let entries = self.store().trash_entries();
+            if entries.iter().all(|entry| entry.size.is_some()) || began.elapsed() > SIZE_TIMEOUT {
+                let now = now_ms();
+                return entries.iter().map(|entry| to_wire(entry, now)).collect();
+            }
+            tokio::time::sleep(POLL).await;
+        }
     }
 
-    fn is_replacement(&self, key: &str) -> bool {
-        self.assignments().iter().any(|assigned| assigned.replacement == key)
-    }
-
-    /// Deletes volumes from the trash for good.
-    pub async fn empty_trash(&self, keys: &[String]) -> Result<(), Fault> {
-        for entry in self.trash().into_iter().filter(|entry| keys.contains(&entry.key)) {
-            if !self.is_replacement(&entry.key) {
-                self.store().remove_marked(&entry.key).await?;
+    /// Deletes entries of the trash for good.
+    pub async fn empty_trash(&self, keys: &[String], permit: Permit) -> Result<(), Fault> {
+        for entry in self.store().trash_entries() {
+            if keys.iter().any(|key| key == entry.key()) && !self.is_replacement(entry.key()) {
+                self.store().delete(entry.key(), permit).await?;
             }
         }
         Ok(())
     }
 
-    /// Lets the trash give way to so many bytes.
-    pub(super) async fn reclaim(&self, bytes: u64) {
-        if let Err(error) = self.store().expire_trash(now_ms(), bytes, |key| self.is_replacement(key)).await {
-            tracing::warn!(%error, "cannot delete a volume of the trash");
+    /// Whether the controllers have chosen an entry to replace a volume.
+    fn is_replacement(&self, key: &str) -> bool {
+        self.assignments().iter().any(|assigned| assigned.replacement == key)
+    }
+
+    fn observe(&self, entry: &volume::TrashEntry) -> node::TrashEntry {
+        node::TrashEntry {
+            kept: entry.kept,
+            is_unused: entry.is_unused,
+            is_chosen: self.is_replacement(entry.key()),
         }
     }
 
-    /// The least that emptying the trash would free.
-    pub(super) async fn trash_bytes(&self) -> u64 {
-        let mut bytes = 0;
-        for entry in self.store().trash_entries().into_iter().filter(|entry| !entry.is_staged) {
-            bytes += match entry.stored.image.size() {
-                Some(size) => size + agent_engine::storage::image::RESERVE,
-                None => self.directory(entry.stored.data).bytes_changed_since(0).await.unwrap_or_default(),
-            };
+    /// Measures each new entry.
+    pub(super) async fn measure_trash(&self) {
+        let mut changes = self.store().changes();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            self.store().measure_trash().await;
         }
-        bytes
     }
 
-    /// Gives a volume a file system of its own. The trash gives way, unless even that would not make it fit.
-    pub(super) async fn format(&self, stored: &Stored, size: u64) -> Result<(), Fault> {
-        if stored.image.size().is_none() && self.check_free_space(size).await.is_ok() {
-            self.reclaim(size + 2 * agent_engine::storage::image::RESERVE).await;
-        }
-        Ok(stored.image.format(size).await?)
-    }
-
-    /// Deletes what has expired, and does not wake up while the trash is empty.
+    /// Deletes what has expired, and what a full disk needs. It does not wake up while the trash is empty.
     pub(super) async fn keep_trash(&self) {
         let mut changes = self.store().changes();
+        let mut saved_at = Instant::now();
+
         while !self.store().trash_entries().is_empty() || changes.changed().await.is_ok() {
-            tokio::time::sleep(EXPIRY_INTERVAL).await;
-            self.reclaim(0).await;
-        }
-    }
+            let room = Room::on(self.store().root()).unwrap_or_default();
+            tokio::time::sleep(space::time_to_reach(&room, Level::Full).max(MIN_PAUSE)).await;
 
-    pub(super) async fn report_trash(&self) {
-        let mut sessions = self.0.knows_disks.subscribe();
-        let mut changes = self.store().changes();
-        let mut reported = None;
-        loop {
-            let names = self.store().list().into_iter().map(|volume| volume.name);
-            let has_id = |entry: &TrashEntry| entry.volume.as_ref().is_some_and(|volume| volume.id != 0);
-            let request = ReportTrashRequest {
-                entries: self.trash().into_iter().rev().filter(has_id).take(MAX_REPORTED).collect(),
-                set_aside: names.filter(|name| is_set_aside(name)).take(MAX_REPORTED).collect(),
-            };
-            if *sessions.borrow() && reported.as_ref() != Some(&request) {
-                reported = Some(request.clone());
-                if self
-                    .call(controllers::TIMEOUT, async move |mut client| client.report_trash(request).await)
-                    .await
-                    .is_err()
-                {
-                    reported = None;
-                    changes.mark_changed();
-                }
+            if let Err(error) = self.expire().await {
+                problems::failed("trash", "cannot delete an expired entry of the trash", &error);
             }
-            tokio::time::sleep(REPORT_PAUSE).await;
-            tokio::select! {
-                _ = sessions.changed() => reported = None,
-                _ = changes.changed() => {}
+            self.0.engine.relieve_disk();
+            if let Err(error) = self.evict().await {
+                problems::failed("trash", "the disk is full, and the trash cannot be emptied", &error);
+            }
+
+            if saved_at.elapsed() >= SAVE_INTERVAL {
+                saved_at = Instant::now();
+                self.store().save_trash_ages().await;
             }
         }
     }
 
-    /// For data that no cluster has assigned.
-    pub async fn rename(&self, request: RenameVolumeRequest) -> Result<(), Fault> {
-        let RenameVolumeRequest { from, name, replace } = request;
-        if !self.trash().iter().any(|entry| entry.key == from) {
-            self.check_own(&from)?;
+    async fn expire(&self) -> Result<(), VolumeError> {
+        // Until the controllers have spoken, any entry may be one that they have chosen.
+        if self.identity().is_ok() && self.0.assigned.borrow().is_none() {
+            return Ok(());
         }
-        if self.assignment(&name).is_some() {
-            return Err(VolumeError::OfCluster(name).into());
+
+        for entry in self.store().trash_entries() {
+            if let Some(permit) = node::expire(self.observe(&entry)) {
+                self.store().delete(entry.key(), permit).await?;
+            }
         }
-        if replace && from != name && self.store().stored(&name).is_some() {
-            self.check_unused(&name).await?;
-            self.store().get(&name)?;
-            self.store().stored(&name).as_ref().map(archive::check_here).transpose()?;
-            self.store().move_to_trash(&name).await?;
-        }
-        Ok(self.store().rename(&from, &name, None, None).await?)
+        Ok(())
     }
 
+    /// Deletes one entry if the disk is full, and stays so without all that can be made again.
+    async fn evict(&self) -> Result<(), VolumeError> {
+        if self.next_to_evict().is_none() {
+            return Ok(());
+        }
+        self.0.engine.free_all_but_trash().await;
+        let Some((entry, permit)) = self.next_to_evict() else { return Ok(()) };
+
+        self.store().delete(entry.key(), permit).await?;
+        if !entry.is_unused && !*self.0.knows_disks.borrow() {
+            warn_of_eviction(&entry.name);
+        }
+        Ok(())
+    }
+
+    /// The entry that would go if the disk stayed as it is after its caches have been deleted.
+    fn next_to_evict(&self) -> Option<(volume::TrashEntry, Permit)> {
+        let room = Room::on(self.store().root()).ok()?;
+        let disk = node::Disk {
+            is_full: room.is_below(Level::Full),
+            has_given_up_caches: true,
+            has_own_work: self.0.engine.space().has_own_work(),
+        };
+
+        let mut entries = self.store().trash_entries();
+        let candidates: Vec<Candidate> =
+            entries.iter().map(|entry| Candidate { entry: self.observe(entry), size: entry.size }).collect();
+        let (index, permit) = eviction::choose(&candidates, &room, disk)?;
+        Some((entries.swap_remove(index), permit))
+    }
+
+    /// Names a volume or an entry of the trash that no cluster has assigned. With a permit, a volume that has the name
+    /// goes to the trash.
+    pub async fn rename(&self, from: &str, name: &str, replace: Option<Permit>) -> Result<(), Fault> {
+        let store = self.store();
+        if !store.trash_entries().iter().any(|entry| entry.key() == from) {
+            self.check_own(from)?;
+        }
+        if self.assignment(name).is_some() {
+            return Err(VolumeError::OfCluster(name.to_owned()).into());
+        }
+
+        if let Some(permit) = replace
+            && from != name
+            && let Some(replaced) = store.stored(name)
+        {
+            self.check_unused(name).await?;
+            // A copy is not a volume of this node.
+            store.get(name)?;
+            archive::check_here(&replaced)?;
+            store.move_to_trash(name, store.origin_when_replaced_by(from), permit).await?;
+        }
+        Ok(store.rename(from, name, None, None).await?)
+    }
+
+    /// Fails unless a volume is this node's own, and unused.
     fn check_own(&self, name: &str) -> Result<(), Fault> {
         let found = self.0.engine.volume(name)?;
+        let stored = self.store().stored(name);
+        stored.as_ref().map(archive::check_here).transpose()?;
+
         let name = name.to_owned();
-        self.store().stored(&name).as_ref().map(archive::check_here).transpose()?;
-        let is_marked = self.store().stored(&name).is_some_and(|stored| stored.mark.is_some());
-        let refusal = match found {
-            found if !found.containers.is_empty() => {
-                VolumeError::InUse { name, containers: found.containers }
-            }
-            found if !found.services.is_empty() => VolumeError::OfService { name, services: found.services },
-            _ if self
-                .assignment(&name)
-                .is_some_and(|assigned| is_marked || assigned.role() == Role::Holder) =>
-            {
-                VolumeError::OfCluster(name)
-            }
-            _ => return Ok(()),
-        };
-        Err(refusal.into())
+        if !found.containers.is_empty() {
+            return Err(VolumeError::InUse { name, containers: found.containers }.into());
+        }
+        if !found.services.is_empty() {
+            return Err(VolumeError::OfService { name, services: found.services }.into());
+        }
+
+        let is_marked = stored.is_some_and(|stored| stored.mark.is_some());
+        if self.assignment(&name).is_some_and(|assigned| is_marked || assigned.role() == Role::Holder) {
+            return Err(VolumeError::OfCluster(name).into());
+        }
+        Ok(())
     }
 }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_engine::volume::{Mark, Role as MarkRole, Stored};
+use agent_engine::volume::{Mark, Origin, Role as MarkRole, Stored, VolumeError};
 use agent_task::volume as rules;
 use agent_task::volume::Step;
+use data_gate::{Command, Permit, Reason};
 use proto::v1::volume_assignment::{Pending, Role};
 use proto::v1::volume_report::Kind;
 use proto::v1::{VolumeAssignment, VolumeReport};
@@ -96,7 +97,7 @@ impl ClusterVolumes {
                     }
                     return Err(Fault::refused("its data is missing on the node"));
                 }
-                (Step::Replace, _) => self.replace(assigned).await?,
+                (Step::Replace, _) => self.replace(assigned, permit(step, None, assigned)?).await?,
                 (Step::Create, _) => tokio::select! {
                     created = Box::pin(self.create(assigned)) => created?,
                     () = self.changed(assigned, rules::is_same_part) => return Err(Fault::Busy(String::new())),
@@ -114,25 +115,32 @@ impl ClusterVolumes {
         if step == Step::Adopt {
             return Ok(store.set_mark(name, Some(mark(assigned, MarkRole::Live))).await?);
         }
+
         self.retire(&stored).await?;
         if stored.is_image && step != Step::Delete && stored.dir.exists() {
             store.mount_image(name).await?;
         }
+        if step == Step::SetAside {
+            return self.set_aside(&stored).await;
+        }
+
+        // All other steps cost data.
+        let permit = permit(step, Some(&stored), assigned)?;
         match step {
             Step::Promote => {
                 if stored.is_image {
-                    stored.image.promote(&assigned.snapshot).await?;
+                    store.promote_snapshot(&stored, &assigned.snapshot, permit).await?;
                 }
                 let needs_lease = assigned.lease_ms != 0;
                 store.set_mark(name, Some(Mark { needs_lease, ..mark(assigned, MarkRole::Live) })).await?;
             }
             Step::Demote => {
                 store.set_mark(name, Some(mark(assigned, MarkRole::Copy))).await?;
-                stored.image.delete_subvolumes(&[stored.image.live()]).await?;
+                store.delete_live_data(&stored, permit).await?;
             }
-            Step::SetAside => self.set_aside(&stored).await?,
-            Step::Trash => self.discard(&stored).await?,
-            _ => store.remove_marked(name).await?,
+            Step::Trash => self.move_to_trash(&stored, assigned, permit).await?,
+            Step::Delete => store.delete(name, permit).await?,
+            _ => return Err(Fault::NotPermitted(name.clone())),
         }
         Ok(())
     }
@@ -158,7 +166,8 @@ impl ClusterVolumes {
         }
     }
 
-    async fn replace(&self, assigned: &VolumeAssignment) -> Result<(), Fault> {
+    /// The name is free by now: what had it has gone to the trash, or was set aside.
+    async fn replace(&self, assigned: &VolumeAssignment, _permit: Permit) -> Result<(), Fault> {
         let mut labels =
             self.store().stored(&assigned.replacement).map(|stored| stored.config.labels).unwrap_or_default();
         labels.remove(container_spec::task::SLOT_LABEL);
@@ -168,20 +177,38 @@ impl ClusterVolumes {
     }
 
     /// A copy goes to the trash in its newest complete state, if it has one.
-    async fn discard(&self, stored: &Stored) -> Result<(), Fault> {
+    async fn move_to_trash(
+        &self,
+        stored: &Stored,
+        assigned: &VolumeAssignment,
+        permit: Permit,
+    ) -> Result<(), Fault> {
         let name = &stored.config.name;
+        let store = self.store();
+
         if stored.mark.is_some_and(|mark| mark.role == MarkRole::Copy) {
-            let snapshots = if stored.is_image && stored.dir.exists() {
-                stored.image.snapshots().await?
-            } else {
-                Vec::new()
-            };
+            let has_image = stored.is_image && stored.dir.exists();
+            let snapshots = if has_image { stored.image.snapshots().await? } else { Vec::new() };
             match snapshots.last() {
-                Some(newest) => stored.image.promote(newest).await?,
-                None => return Ok(self.store().remove_marked(name).await?),
+                Some(newest) => store.promote_snapshot(stored, newest, self.unfinished(name)?).await?,
+                None => return Ok(store.delete(name, self.unfinished(name)?).await?),
             }
         }
-        Ok(self.store().move_to_trash(name).await?)
+
+        let origin = if permit.reason() != Reason::Command(Command::Replace) {
+            Origin::Removed
+        } else if assigned.pending() == Pending::Replace {
+            store.origin_when_replaced_by(&assigned.replacement)
+        } else {
+            Origin::Replaced
+        };
+
+        let moved = store.move_to_trash(name, origin, permit).await;
+        if matches!(moved, Err(VolumeError::NoRoomForTrash { .. })) {
+            // For the next attempt.
+            self.0.engine.free_all_but_trash().await;
+        }
+        Ok(moved?)
     }
 
     async fn set_aside(&self, stored: &Stored) -> Result<(), Fault> {
@@ -194,6 +221,10 @@ impl ClusterVolumes {
         );
         Ok(())
     }
+}
+
+fn permit(step: Step, stored: Option<&Stored>, assigned: &VolumeAssignment) -> Result<Permit, Fault> {
+    rules::permit(step, on_disk(stored), assigned).ok_or_else(|| Fault::NotPermitted(assigned.name.clone()))
 }
 
 fn failure(assigned: &VolumeAssignment, error: String) -> VolumeReport {

@@ -10,6 +10,7 @@ use axum::body::Bytes;
 use axum::extract::{Extension, Path, State};
 use axum::http::StatusCode;
 use container_spec::mount::cluster;
+use data_gate::{Command, Permit};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -92,13 +93,18 @@ pub(crate) async fn create(
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "for the two requests below, which remove volumes")]
+fn removal_permit() -> Permit {
+    Permit::for_command(Command::Remove)
+}
+
 /// `DELETE /volumes/{name}`.
 pub(crate) async fn remove(
     State(engine): State<Engine>,
     Path(name): Path<String>,
     params: Params,
 ) -> Result<StatusCode, ApiError> {
-    match engine.remove_volume(&name, Removal::ToTrash).await.map_err(ApiError::from) {
+    match engine.remove_volume(&name, Removal::ToTrash, removal_permit()).await.map_err(ApiError::from) {
         Err(error) if flag(&params, "force") && error.is_missing() => {}
         removed => removed?,
     }
@@ -114,7 +120,7 @@ pub(crate) async fn prune(
     let filters = Filters::of(&params, &["all", "label", "label!"])?;
     let all = filters.values("all").iter().any(|value| is_true(value)) || version < PRUNE_SPARES_NAMED_SINCE;
     if filters.values("label").is_empty() && filters.values("label!").is_empty() {
-        let names = engine.prune_volumes(all, Removal::ToTrash).await?;
+        let names = engine.prune_volumes(all, Removal::ToTrash, removal_permit()).await?;
         return Ok(Json(json!({ "VolumesDeleted": names, "SpaceReclaimed": 0 })));
     }
     let mut names = Vec::new();
@@ -126,7 +132,7 @@ pub(crate) async fn prune(
             && filters.admits_labels(&volume.labels)
             && !filters.refuses_labels(&volume.labels);
         // A volume that a container has begun to use meanwhile stays.
-        if is_meant && engine.remove_volume(&volume.name, Removal::ToTrash).await.is_ok() {
+        if is_meant && engine.remove_volume(&volume.name, Removal::ToTrash, removal_permit()).await.is_ok() {
             names.push(volume.name.clone());
         }
     }

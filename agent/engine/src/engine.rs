@@ -43,6 +43,7 @@ mod images;
 mod networks;
 mod open;
 mod project_files;
+mod short_disk;
 mod task_logs;
 mod transfer;
 mod volumes;

@@ -47,7 +47,7 @@ pub use network::PublishedPort;
 pub use recovery::Swept;
 
 pub use agent_base::events::{Event, Events, Listening, Subject};
-pub use agent_base::{new_id, problems};
+pub use agent_base::{new_id, problems, space};
 pub use agent_image::{self as image, content, snapshot};
 pub use agent_network::{self as network, dns};
 pub use agent_records as records;

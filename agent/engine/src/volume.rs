@@ -18,14 +18,16 @@
 //! the record, deletes the data and then forgets the record: a crash in between is finished by the next open.
 //! One with an ID of the cluster goes to the [`trash`] instead.
 //!
+//! Only [`destroy`] deletes or overwrites data, and each of its functions takes a permit of `data_gate`.
+//!
 //! # Example
 //! ```no_run
 //! # use agent_engine::volume::{Removal, VolumeConfig, Volumes};
-//! # async fn example(volumes: Volumes) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(volumes: Volumes, permit: data_gate::Permit) -> Result<(), Box<dyn std::error::Error>> {
 //! let config = VolumeConfig { name: "data".to_owned(), ..VolumeConfig::default() };
 //! let volume = volumes.create(config).await?;
 //! println!("{}", volume.mountpoint.display());
-//! volumes.remove("data", Removal::Now, || Vec::new()).await?;
+//! volumes.remove("data", Removal::Now, permit, || Vec::new()).await?;
 //! # Ok(()) }
 //! ```
 //!
@@ -37,6 +39,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use agent_volume::image::Image;
+use data_gate::node;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -44,10 +47,12 @@ use tokio::sync::watch;
 use crate::records::{Durability, Records, Table};
 use agent_base::events::{Events, Subject};
 
+mod acts;
 mod archive;
 mod browse;
 mod cluster;
 mod copy;
+mod destroy;
 mod directory;
 mod driver;
 mod error;
@@ -59,7 +64,9 @@ mod removal;
 mod rename;
 mod slot;
 mod trash;
+mod unrecorded;
 
+pub use self::acts::{Act, ActKind};
 pub use self::archive::{Archive, merge::Comparison};
 pub use self::browse::{Content, FileEntry};
 pub use self::cluster::{Mark, Role, Stored};
@@ -69,7 +76,7 @@ pub(crate) use self::open::{create_subpath, subpath};
 pub use self::removal::Removal;
 pub use self::slot::Slot;
 use self::trash::Trashed;
-pub use self::trash::{TrashEntry, is_set_aside};
+pub use self::trash::{Origin, TrashEntry, is_set_aside};
 
 /// What is asked for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -202,6 +209,9 @@ struct Inner {
     /// When the lease of each volume ends.
     leases: Mutex<BTreeMap<String, u64>>,
     services: removal::Services,
+    unreported: acts::Unreported,
+    /// By the boot clock.
+    opened_at: u64,
     /// Fires when a volume is removed or renamed.
     changes: watch::Sender<()>,
 }
@@ -227,12 +237,15 @@ impl Volumes {
             plugin_dirs,
             leases: Mutex::default(),
             services: removal::Services::open(records).await?,
+            unreported: acts::Unreported::open(records).await?,
+            opened_at: agent_runtime::keeper::boot_ms(),
             changes: watch::Sender::default(),
         };
         let volumes = Volumes { inner: Arc::new(inner) };
         let this = volumes.clone();
         blocking(move || directory::open(&this)).await?;
         volumes.recover().await?;
+        volumes.sweep_unrecorded(records).await?;
         Ok(volumes)
     }
 
@@ -240,26 +253,26 @@ impl Volumes {
         self.finish_renames().await?;
         for (name, entry) in self.snapshot() {
             let Some(mut record) = entry.record().clone() else { continue };
-            match record.phase {
-                _ if record.trashed.as_ref().is_some_and(Trashed::is_partial) => {
-                    self.erase(&name, &entry, Durability::Volatile).await?;
-                }
-                Phase::Ready => {}
-                Phase::Making | Phase::Removing => self.erase(&name, &entry, Durability::Volatile).await?,
-                // It is not mounted yet; the next container finishes it.
-                Phase::Filling if !record.store.is_local() => {}
-                Phase::Filling => {
-                    let this = self.clone();
-                    let of = name.clone();
-                    record.filled = blocking(move || directory::finish_filling(&this, &of)).await?;
-                    record.phase = Phase::Ready;
-                    self.store(&name, &entry, record, Durability::Volatile).await?;
-                }
+
+            let is_partial = record.trashed.as_ref().is_some_and(Trashed::is_partial);
+            let was_usable = record.phase != Phase::Making && !is_partial;
+            let permit =
+                node::finish_removal(record.phase == Phase::Removing).or(node::unfinished(was_usable));
+            if let Some(permit) = permit {
+                self.erase(&name, &entry, Durability::Volatile, permit).await?;
+                continue;
+            }
+
+            // A volume that is not local is not mounted yet, and the next container finishes filling it.
+            if record.phase == Phase::Filling && record.store.is_local() {
+                let this = self.clone();
+                let of = name.clone();
+                record.filled = blocking(move || directory::finish_filling(&this, &of)).await?;
+                record.phase = Phase::Ready;
+                self.store(&name, &entry, record, Durability::Volatile).await?;
             }
         }
-        let known: BTreeSet<String> = self.entries().keys().cloned().collect();
-        let this = self.clone();
-        blocking(move || directory::sweep(&this, &known)).await
+        Ok(())
     }
 
     /// Tells `events` from now on what happens to volumes.
@@ -328,8 +341,8 @@ impl Volumes {
                 };
             }
             let made = self.make(&config, &entry, mark, durability).await;
-            if made.is_err()
-                && let Err(left) = self.erase(&config.name, &entry, Durability::Volatile).await
+            if let Some(permit) = node::unfinished(made.is_ok())
+                && let Err(left) = self.erase(&config.name, &entry, Durability::Volatile, permit).await
             {
                 tracing::warn!(volume = config.name, %left, "cannot clean up after a failed volume create; the agent retries when it restarts");
             }

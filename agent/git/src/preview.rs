@@ -5,6 +5,7 @@ use agent_engine::image::ImageFilter;
 use agent_engine::volume::{Removal, Volume};
 use container_spec::preview::{PREVIEW_LABEL, image_prefix, is_own_name};
 use container_spec::task::STACK_LABEL;
+use data_gate::node;
 use tonic::Status;
 
 /// Fails while its containers are still here. What other containers use stays.
@@ -23,8 +24,8 @@ pub(crate) async fn clean_up(engine: &Engine, stack: &str) -> Result<(), Status>
     };
     for found in engine.volumes() {
         if found.volume.id == 0
-            && is_own(&found.volume)
-            && let Err(error) = engine.remove_volume(&found.volume.name, Removal::Now).await
+            && let Some(permit) = node::preview_volume(is_own(&found.volume))
+            && let Err(error) = engine.remove_volume(&found.volume.name, Removal::Now, permit).await
         {
             tracing::warn!(stack, volume = found.volume.name, %error, "a volume of a removed preview stays");
         }

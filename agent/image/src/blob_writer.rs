@@ -5,15 +5,13 @@ use std::io::{Read as _, Seek as _};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use rustix::fs::{Advice, fadvise, fstatvfs};
+use disk::{Level, Room};
+use rustix::fs::{Advice, fadvise};
 
 use crate::content::{Algorithm, ContentError, ContentStore, Digest, Expected, Ingest};
 
 /// After so many bytes the kernel is told to start writing, so that the final sync has little to wait for.
 const WRITEBACK_BYTES: u64 = 16 << 20;
-
-/// Uploads leave this much of the disk to containers and volumes, or a twentieth of it if that is less.
-const MIN_FREE_BYTES: u64 = 1 << 30;
 
 /// A blob whose digest comes last. Dropping it leaves nothing. All its methods block.
 #[derive(Debug)]
@@ -50,9 +48,8 @@ impl BlobWriter {
     /// # Errors
     /// As [`BlobWriter::new`].
     pub fn write(&mut self, pieces: &[bytes::Bytes]) -> Result<(), ContentError> {
-        if let Ok(disk) = fstatvfs(&self.file)
-            && disk.f_bavail < (disk.f_blocks / 20).min(MIN_FREE_BYTES / disk.f_frsize.max(1))
-        {
+        // The rest is for containers and volumes, and an upload must not push the trash out.
+        if Room::of_file(&self.file).is_ok_and(|room| room.is_below(Level::AboveTrash)) {
             return Err(ContentError::DiskFull);
         }
         for piece in pieces {

@@ -280,6 +280,9 @@ pub enum PullError {
     /// The pull was stopped from outside.
     #[error("the pull was interrupted")]
     Interrupted,
+    /// The disk has too little room for it.
+    #[error(transparent)]
+    NoRoom(Box<agent_base::space::NoRoom>),
     /// The content store.
     #[error(transparent)]
     Content(#[from] ContentError),

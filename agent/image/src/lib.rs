@@ -207,6 +207,8 @@ struct Parts {
     told: OnceLock<Events>,
     /// Who unpacks layers.
     unpacker: OnceLock<Unpacker>,
+    /// Keeps pulls from filling the disk.
+    disk: OnceLock<agent_base::space::Space>,
 }
 
 impl Images {
@@ -244,6 +246,7 @@ impl Images {
             gate: RwLock::new(()),
             told: OnceLock::new(),
             unpacker: OnceLock::new(),
+            disk: OnceLock::new(),
         };
         Self { inner: Arc::new(Inner::new(inner)) }
     }
@@ -253,6 +256,13 @@ impl Images {
     pub fn unpacking_by(self, program: std::path::PathBuf) -> Self {
         // Somebody does already.
         let _ = self.inner.unpacker.set(Unpacker::Program(program));
+        self
+    }
+
+    /// Lets `disk` refuse or stop pulls that would fill it.
+    #[must_use]
+    pub fn guarded_by(self, disk: agent_base::space::Space) -> Self {
+        self.inner.disk.get_or_init(|| disk);
         self
     }
 

@@ -8,6 +8,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use agent_base::caller::Caller;
+use agent_base::space::Work;
+use disk::Amount;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 
@@ -259,14 +261,27 @@ async fn bring_all(
         layers.into_iter().map(|layer| Ok((layer.clone(), layer::is_here(&worker, &layer)?))).collect()
     };
     let layers = tokio::task::spawn_blocking(look).await??;
-    if layers.iter().any(|(_, is_here)| !is_here) {
+    let missing: Vec<u64> =
+        layers.iter().filter(|(_, is_here)| !is_here).map(|(layer, _)| layer.blob.size).collect();
+    if !missing.is_empty() {
         inner.unfinished.begin(&asked.key(), lease.held()).await?;
     }
     let (caller, waiting) = Caller::new();
     let started = layers
         .into_iter()
         .map(|(layer, is_here)| layer::ensure(inner, asked, layer, is_here, caller.clone()));
-    let outcome = futures::stream::iter(started).buffer_unordered(SIDE_BY_SIDE).try_collect::<()>().await;
+    let fetch = futures::stream::iter(started).buffer_unordered(SIDE_BY_SIDE).try_collect::<()>();
+
+    let outcome = match inner.disk.get() {
+        Some(disk) if !missing.is_empty() => {
+            // At least this: nobody knows how much a layer takes until it is unpacked.
+            let needs = Amount::bytes(missing.into_iter().fold(0, u64::saturating_add));
+            let what = format!("the pull of {}", asked.name);
+            let work = Work { needs, ..Work::new(&what, inner.snapshots.root()) };
+            disk.run(work, fetch).await.unwrap_or_else(|refusal| Err(PullError::NoRoom(refusal)))
+        }
+        _ => fetch.await,
+    };
     drop(caller);
     waiting.give_up().await;
     outcome

@@ -196,6 +196,10 @@ impl Snapshots {
         Ok(Self { inner: Arc::new(Inner { root, next: AtomicU64::new(0), sizes: Mutex::default(), bases }) })
     }
 
+    pub(crate) fn root(&self) -> &Path {
+        &self.inner.root
+    }
+
     /// Whether a layer is there.
     pub fn has_layer(&self, layer: &DiffId) -> bool {
         self.layer_path(layer).is_dir()

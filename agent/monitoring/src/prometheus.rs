@@ -69,6 +69,10 @@ fn collect(sampler: &Sampler, link: &Link, label_keys: &[String], routes: &[Requ
         metrics.gauge("roadstead_agent_disk_size_bytes", help, &Labels::NONE, room.total as f64);
         let help = "Free space on the file system with the data directory.";
         metrics.gauge("roadstead_agent_disk_free_bytes", help, &Labels::NONE, room.free as f64);
+        let help = "Inodes of the file system with the data directory; 0 if their number is not limited.";
+        metrics.gauge("roadstead_agent_disk_inodes", help, &Labels::NONE, room.total_inodes as f64);
+        let help = "Free inodes on the file system with the data directory.";
+        metrics.gauge("roadstead_agent_disk_free_inodes", help, &Labels::NONE, room.free_inodes as f64);
     }
 
     for (name, size) in sampler.volumes.read() {

@@ -106,6 +106,7 @@ fn volume_code(error: &VolumeError) -> Code {
         | VolumeError::OnlyCopy(_)
         | VolumeError::Moving(_)
         | VolumeError::NoLease(_)
+        | VolumeError::NoRoomForTrash { .. }
         | VolumeError::Driver(_) => Code::FailedPrecondition,
         VolumeError::Interrupted => Code::Unavailable,
         _ => Code::Internal,

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use agent_engine::CgroupLayout;
-use disk::Room;
+use disk::{Level, Room};
 use proto::v1::Resources;
 
 /// The host's name, reduced to what a node may be called.
@@ -54,11 +54,10 @@ pub fn disk_percent(data_dir: &Path) -> u32 {
 
 /// In steps of five, so that few changes are news.
 fn notable(room: &Room) -> u32 {
-    if room.free < (room.total / 50).min(1 << 30) {
+    if room.is_below(Level::Full) {
         return 100;
     }
-    let is_filling = room.free < (room.total / 100 * 15).min(20 << 30);
-    if is_filling { u32::from(room.percent_used().min(99)) / 5 * 5 } else { 0 }
+    if room.is_below(Level::Filling) { u32::from(room.percent_used().min(99)) / 5 * 5 } else { 0 }
 }
 
 fn memory_total(meminfo: &str) -> Option<u64> {
@@ -91,15 +90,23 @@ mod tests {
 
     #[test]
     fn a_disk_is_worth_a_word_when_it_has_little_room_left() {
-        let of =
-            |total: u64, free: u64| notable(&Room { total: total << 30, free: free << 30, last: free << 30 });
+        let of = |total: u64, free: u64| {
+            notable(&Room { total: total << 30, free: free << 30, ..Room::default() })
+        };
         assert_eq!(
             [of(4000, 100), of(100, 50), of(100, 16), of(100, 14), of(100, 3), of(100, 0)],
             [0, 0, 0, 85, 95, 100]
         );
         assert_eq!(of(1000, 15), 95);
-        let small = Room { total: 100 << 20, free: 3 << 20, last: 3 << 20 };
+        let small = Room { total: 100 << 20, free: 3 << 20, ..Room::default() };
         assert_eq!(notable(&small), 95);
+    }
+
+    #[test]
+    fn inodes_count_like_bytes() {
+        let of =
+            |free_inodes| notable(&Room { total: 100, free: 90, last: 90, total_inodes: 4000, free_inodes });
+        assert_eq!([of(2000), of(400), of(0)], [0, 90, 100]);
     }
 
     #[test]

@@ -169,6 +169,9 @@ async fn disk_changes(session: &Session, known: u32) {
     let mut seen = known;
     loop {
         tokio::time::sleep(DISK).await;
+        if let Some(volumes) = &session.duties.volumes {
+            volumes.check_disk();
+        }
         let before = std::mem::replace(&mut seen, host::disk_percent(&session.node.data_dir));
         if seen == before && seen != known {
             return;

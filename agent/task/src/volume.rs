@@ -3,8 +3,11 @@
 //! The disk has its own record of the epoch. So live data is deleted only if the controllers say that it is safe elsewhere,
 //! a volume that should be here is never replaced by an empty one, and controllers that were restored from an old backup
 //! cannot bring old data back to life.
+//!
+//! A step that costs data also needs a [`permit`], which `data_gate` decides from the same observations.
 
 use container_spec::mount::cluster::NAME_TAKEN;
+use data_gate::{Permit, node};
 use proto::v1::volume_assignment::{Pending, Role};
 use proto::v1::{VolumeAssignment, VolumeClaim};
 
@@ -94,6 +97,32 @@ pub fn step(disk: OnDisk, assigned: &VolumeAssignment) -> Step {
         (Role::Holder, false) if may_create => Step::Create,
         (Role::Holder, false) if pending == Pending::Promote => Step::Promote,
         (Role::Holder, false) => Step::Refuse("the node has only a copy of it"),
+    }
+}
+
+/// The gate's permit for a step that deletes, trashes or overwrites what is on the disk; `None` for other steps.
+pub fn permit(step: Step, disk: OnDisk, assigned: &VolumeAssignment) -> Option<Permit> {
+    let data = match disk {
+        OnDisk::Cluster { id, epoch, is_live } => Some(node::Data { id, epoch, is_live }),
+        OnDisk::Nothing | OnDisk::Own => None,
+    };
+    let assignment = node::Assignment {
+        id: assigned.id,
+        epoch: assigned.epoch,
+        handed_over_epoch: assigned.handed_over_epoch,
+        trash_before_epoch: assigned.trash_before_epoch,
+        is_replaced_here: assigned.role() == Role::Holder && assigned.pending() == Pending::Replace,
+        is_leaving: assigned.role() == Role::Remove,
+    };
+
+    match step {
+        Step::Trash => node::trash(data, assignment),
+        Step::Replace => node::replace(assignment),
+        Step::Delete => node::delete(data?, assignment),
+        Step::Demote => node::demote(data?, assignment),
+        // Both overwrite only what an earlier attempt has left.
+        Step::Create | Step::Promote => node::unfinished(data?.is_live),
+        Step::Done | Step::Adopt | Step::SetAside | Step::Missing | Step::Refuse(_) => None,
     }
 }
 
@@ -192,6 +221,54 @@ mod tests {
         {
             let assigned = VolumeAssignment { trash_before_epoch: 3, ..assigned(role, pending, 2) };
             assert_eq!([true, false].map(|is_live| step(disk(2, is_live), &assigned)), [Step::Trash; 2]);
+        }
+    }
+
+    fn all_assignments() -> Vec<VolumeAssignment> {
+        let mut all = Vec::new();
+        for role in [Role::Holder, Role::Copy, Role::Remove] {
+            for pending in
+                [Pending::None, Pending::Create, Pending::Adopt, Pending::Promote, Pending::Replace]
+            {
+                for handed_over in 0..=3 {
+                    let assigned = assigned(role, pending, handed_over);
+                    all.extend((0..=4).map(|trash_before_epoch| VolumeAssignment {
+                        trash_before_epoch,
+                        ..assigned.clone()
+                    }));
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn the_gate_permits_each_step_that_costs_data_and_no_deletion_besides() {
+        let mut disks = vec![OnDisk::Nothing, OnDisk::Own];
+        for epoch in 1..=4 {
+            for is_live in [false, true] {
+                disks.extend([1, 2].map(|id| OnDisk::Cluster { id, epoch, is_live }));
+            }
+        }
+
+        for assigned in all_assignments() {
+            for disk in disks.iter().copied() {
+                let next = step(disk, &assigned);
+                let costs_data = match next {
+                    Step::Trash | Step::Replace | Step::Delete | Step::Demote | Step::Promote => true,
+                    Step::Create => disk != OnDisk::Nothing,
+                    _ => false,
+                };
+                assert_eq!(
+                    permit(next, disk, &assigned).is_some(),
+                    costs_data,
+                    "{next:?} {disk:?} {assigned:?}"
+                );
+
+                if matches!(next, Step::SetAside | Step::Trash | Step::Refuse(_)) {
+                    assert_eq!(permit(Step::Delete, disk, &assigned), None, "{next:?} {disk:?} {assigned:?}");
+                }
+            }
         }
     }
 

@@ -227,9 +227,9 @@ async fn allocate(path: &Path, size: u64) -> Result<(), Error> {
         || Error::Refused(format!("the node's disk has no room for a volume of {} MiB", size >> 20));
     // A call that fails fills the disk first, and every other volume on it would notice.
     let dir = path.parent().unwrap_or(path);
-    let space = rustix::fs::statvfs(dir).map_err(Error::host("examine", dir))?;
+    let room = disk::Room::on(dir).map_err(Error::host("examine", dir))?;
     let has = fs::metadata(path).map_or(0, |found| found.blocks() * 512);
-    if (size + RESERVE + MIN_FREE).saturating_sub(has) > space.f_bavail * space.f_frsize {
+    if !room.has(disk::Amount::bytes((size + RESERVE + MIN_FREE).saturating_sub(has))) {
         return Err(no_room());
     }
     let opened = File::options().create(true).truncate(false).write(true).mode(0o600).open(path);
@@ -292,6 +292,7 @@ impl Driver for ImageDriver {
         async move { Image::at(&volume.dir).unmount().await }.boxed()
     }
 
+    #[expect(clippy::disallowed_methods, reason = "`Driver::remove` is itself disallowed")]
     fn remove<'a>(&'a self, volume: &'a Spec) -> BoxFuture<'a, Result<(), Error>> {
         async move { Image::at(&volume.dir).delete().await }.boxed()
     }

@@ -251,6 +251,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[expect(clippy::disallowed_methods, reason = "it tests the removal")]
     async fn an_error_of_the_plugin_is_not_taken_for_a_missing_volume_or_mount() {
         let dir = tempfile::tempdir().unwrap();
         let plugin = failing_plugin(dir.path());

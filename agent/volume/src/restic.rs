@@ -1,6 +1,7 @@
 //! Backups, as plain restic repositories. Each backup holds one directory, `data`, so that its owner and mode are kept.
 
 mod open;
+mod size;
 
 use std::io::{PipeReader, PipeWriter};
 use std::os::unix::fs::DirBuilderExt as _;

@@ -1,4 +1,5 @@
 //! What every [`Driver`] must do. The tests of each driver call [`run`].
+#![expect(clippy::disallowed_methods, reason = "it removes the volume that it has created")]
 
 use std::fmt::Debug;
 use std::fs;

@@ -11,7 +11,7 @@ use crate::text::one_line;
 use crate::time::Timestamp;
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 36] = [
+pub const CHECKS: [&str; 37] = [
     "no-leader",
     "recovery",
     "many-nodes-down",
@@ -22,6 +22,7 @@ pub const CHECKS: [&str; 36] = [
     "node-setup",
     "volume-lost",
     "disk",
+    "trash",
     "node-memory",
     "node-cpu",
     "git-source",

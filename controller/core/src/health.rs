@@ -24,6 +24,7 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     crate::routes::health::check(&mut report);
     crate::volume::health::check(&mut report);
     crate::volume::protection::health::check(&mut report);
+    crate::volume::trash_health::check(&mut report);
     crate::image::health::check(&mut report);
     crate::git::health::check(&mut report);
     for (name, error) in &observed.receiver_errors {

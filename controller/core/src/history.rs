@@ -5,6 +5,7 @@
 
 mod git;
 mod hosts;
+mod node_acts;
 mod others;
 mod services;
 mod volumes;
@@ -116,6 +117,7 @@ pub fn apply(state: &mut State, command: &Command, records: &mut Vec<Record>) ->
         alerting: Arc::clone(&state.alerting),
     };
     let ending: Vec<TaskId> = services::ending_tasks(state, command);
+    let acts = node_acts::records(state, command);
     let changes = crate::apply(state, command);
     if state.version == version || matches!(changes.first(), Some(Event::Refused(_))) {
         return changes;
@@ -125,6 +127,7 @@ pub fn apply(state: &mut State, command: &Command, records: &mut Vec<Record>) ->
     new.extend(others::records(&before, state, inner, &changes));
     new.extend(services::records(&before, state, inner, &changes));
     new.extend(git::record(state, inner));
+    new.extend(acts);
     new.extend(ending.iter().filter_map(|id| services::task_end(state, id)));
     let user = user(&before, command);
     records.extend(new.into_iter().zip(0..).map(|(record, offset)| Record {

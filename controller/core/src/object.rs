@@ -12,6 +12,7 @@ pub mod git;
 pub mod location;
 mod network;
 mod node;
+pub mod node_acts;
 pub mod preview;
 pub mod protection;
 pub mod registry;

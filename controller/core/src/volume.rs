@@ -14,6 +14,7 @@ pub(crate) mod health;
 pub mod plan;
 pub mod protection;
 pub mod survey;
+pub(crate) mod trash_health;
 pub mod users;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -18,7 +18,7 @@ use proto::{Reply, v1};
 use tonic::{Request, Response};
 
 use crate::convert::milliseconds;
-use crate::{Context, inventory, protection};
+use crate::{Context, inventory, node_acts, protection};
 
 /// The volumes that were last sent to one agent.
 #[derive(Debug, Default)]
@@ -96,9 +96,12 @@ impl VolumeReports for Context {
 
     async fn report_trash(&self, request: Request<v1::ReportTrashRequest>) -> Reply<v1::ReportTrashResponse> {
         let node = known_node(&self.store, request.extensions())?;
-        let trash = inventory::trash(request.into_inner());
+        let mut request = request.into_inner();
+        let acts = std::mem::take(&mut request.acts);
+        let trash = inventory::trash(request);
         protection::record(self, ProtectionChange::Trash { node, trash }).await?;
-        Ok(Response::new(v1::ReportTrashResponse {}))
+        let has_recorded_acts = node_acts::record(self, node, acts).await?;
+        Ok(Response::new(v1::ReportTrashResponse { has_recorded_acts }))
     }
 
     async fn renew_volume_leases(

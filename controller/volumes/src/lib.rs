@@ -5,6 +5,7 @@ pub mod api;
 pub mod convert;
 pub mod dispatch;
 pub mod inventory;
+mod node_acts;
 pub mod protection;
 pub mod record;
 

@@ -17,6 +17,7 @@ mod resize;
 pub(super) mod restore;
 mod snapshot;
 mod trash;
+pub(super) mod undo;
 
 use std::process::ExitCode;
 

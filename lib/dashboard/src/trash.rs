@@ -53,7 +53,7 @@ async fn of_node(view: &View, node: &v1::Node) -> Result<Vec<Entry>> {
     }
     let mut client = VolumesClient::new(view.agent(&node.name).with_timeout(NODE_TIMEOUT));
     let entries = client.list_trash(v1::ListTrashRequest {}).await?.into_inner().entries;
-    let entry = |v1::TrashEntry { key, volume, removed_at_ms, expires_at_ms }| Entry {
+    let entry = |v1::TrashEntry { key, volume, removed_at_ms, expires_at_ms, .. }| Entry {
         node: node.name.clone(),
         key,
         volume: volume.unwrap_or_default(),

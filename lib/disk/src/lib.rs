@@ -7,6 +7,7 @@
 #![warn(missing_docs)]
 
 mod durable;
+mod room;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -14,11 +15,12 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open, statvfs};
+use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open};
 use rustix::io::Errno;
 use tracing::{debug, warn};
 
 pub use self::durable::{replace_file, replace_file_via};
+pub use self::room::{Amount, Level, Room};
 
 /// Size of one file of the reserve. Whoever filled the disk may take what is left of it a moment later.
 const PIECE: u64 = 4 << 20;
@@ -26,38 +28,6 @@ const PIECE: u64 = 4 << 20;
 const LITTLE: u64 = 18 << 20;
 /// The reserve is made when there is this many times as much room.
 const PLENTY: u64 = 16;
-
-/// Bytes of a file system.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Room {
-    /// All of it, without what only root may fill.
-    pub total: u64,
-    /// What everybody may still fill.
-    pub free: u64,
-    /// What root may still fill.
-    pub last: u64,
-}
-
-impl Room {
-    /// Of the file system that has `path`.
-    ///
-    /// # Errors
-    /// As the kernel says.
-    pub fn on(path: &Path) -> io::Result<Self> {
-        let found = statvfs(path)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        let free = bytes(found.f_bavail);
-        let last = bytes(found.f_bfree);
-        Ok(Self { total: bytes(found.f_blocks).saturating_sub(last.saturating_sub(free)), free, last })
-    }
-
-    /// How much is taken, in percent, as `df` says it.
-    #[must_use]
-    pub fn percent_used(&self) -> u8 {
-        let used = u128::from(self.total.saturating_sub(self.free)) * 100;
-        u8::try_from(used.div_ceil(u128::from(self.total.max(1)))).unwrap_or(100)
-    }
-}
 
 /// Files of nothing in a directory of their own.
 #[derive(Debug)]
@@ -81,11 +51,13 @@ impl Reserve {
         let place =
             if self.dir.exists() { self.dir.as_path() } else { self.dir.parent().unwrap_or(&self.dir) };
         let Ok(room) = Room::on(place) else { return };
-        if room.last < LITTLE || room.free < LITTLE && refuses_writes(place) {
+        let whole = Amount { bytes: PIECE * u64::from(self.pieces), inodes: self.pieces.into() };
+        let plenty = Amount { bytes: PLENTY * whole.bytes, inodes: PLENTY * whole.inodes };
+
+        let has_no_inode = room.available().inodes == 0;
+        if has_no_inode || room.last < LITTLE || room.free < LITTLE && refuses_writes(place) {
             self.release();
-        } else if !self.is_whole.load(Ordering::Relaxed)
-            && room.free / PLENTY > PIECE * u64::from(self.pieces)
-        {
+        } else if !self.is_whole.load(Ordering::Relaxed) && room.has(plenty) {
             match self.fill() {
                 Ok(()) => self.is_whole.store(true, Ordering::Relaxed),
                 Err(error) => {
@@ -132,13 +104,6 @@ pub fn refuses_writes(dir: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn percentages_are_those_of_df() {
-        let room = |total, free| Room { total, free, last: free }.percent_used();
-        assert_eq!([room(1000, 1000), room(1000, 995), room(1000, 100), room(1000, 0)], [0, 1, 90, 100]);
-        assert_eq!(room(0, 0), 0);
-    }
 
     #[test]
     fn the_reserve_is_made_where_there_is_room_and_given_up_piece_by_piece() {

@@ -16,6 +16,7 @@ mod command;
 pub mod jobs;
 #[cfg(test)]
 mod manual;
+pub mod node;
 mod policy;
 pub mod volumes;
 

@@ -8,6 +8,26 @@ pub enum Policy {
     // Decided by a node.
     /// An entry has been in the trash for a day.
     TrashExpired,
+    /// An entry leaves the trash early, because the disk is full.
+    TrashEvicted,
+    /// Data has arrived at its new place.
+    HandedOver,
+    /// A node is no longer to keep a copy.
+    SurplusCopy,
+    /// A copy's name now belongs to another volume.
+    OrphanedCopy,
+    /// A snapshot that only served a transfer, or that its volume no longer has.
+    OutdatedSnapshot,
+    /// Data that no container has seen.
+    Unfinished,
+    /// A crash interrupted a removal.
+    InterruptedRemoval,
+    /// An anonymous volume goes with its container.
+    AnonymousVolume,
+    /// A removed preview has left volumes on a node.
+    PreviewLeftovers,
+    /// The builder's own volumes.
+    BuildCache,
 
     // Decided when a backup is made.
     /// A backup is older than those that `keep` asks for.
@@ -46,6 +66,16 @@ impl Policy {
     pub const ALL: &[Self] = &[
         // Decided by a node.
         Self::TrashExpired,
+        Self::TrashEvicted,
+        Self::HandedOver,
+        Self::SurplusCopy,
+        Self::OrphanedCopy,
+        Self::OutdatedSnapshot,
+        Self::Unfinished,
+        Self::InterruptedRemoval,
+        Self::AnonymousVolume,
+        Self::PreviewLeftovers,
+        Self::BuildCache,
         // Decided when a backup is made.
         Self::BackupRetention,
         // Decided by the controllers.
@@ -65,8 +95,68 @@ impl Policy {
             Self::TrashExpired => Description {
                 act: Act::Delete,
                 what: "an entry of the trash is deleted",
-                when: "it has been there for a day",
+                when: "it has been there for a day of the agent's running time, whatever the clock says",
                 undo: "only from a backup",
+            },
+            Self::TrashEvicted => Description {
+                act: Act::Delete,
+                what: "an entry of the trash is deleted before its day is over",
+                when: "the node's disk was 98 % full with less than 1 GiB left, even without caches, unused images and old logs",
+                undo: "only from a backup; `ctl status` warns of a disk that fills long before",
+            },
+            Self::HandedOver => Description {
+                act: Act::Delete,
+                what: "the old place of a volume that has moved is emptied",
+                when: "the new place has confirmed that it has all the data",
+                undo: "move it back with `ctl volume move`",
+            },
+            Self::SurplusCopy => Description {
+                act: Act::Delete,
+                what: "a node deletes its copy of a volume",
+                when: "the controllers no longer want a copy on that node",
+                undo: "raise the volume's `copies`, and a new one is made",
+            },
+            Self::OrphanedCopy => Description {
+                act: Act::Delete,
+                what: "a copy of a volume moves to the trash",
+                when: "a new volume has taken its name",
+                undo: "`ctl volume undelete`, within a day",
+            },
+            Self::OutdatedSnapshot => Description {
+                act: Act::Delete,
+                what: "an automatic snapshot is deleted, or a copy's snapshot that its volume has lost or can send again",
+                when: "no copy, move or failover needs it any more",
+                undo: "not needed: the volume keeps the snapshots that you took",
+            },
+            Self::Unfinished => Description {
+                act: Act::Delete,
+                what: "what a failed create, restore, import, clone or move has written is deleted",
+                when: "it never became a volume that containers could use",
+                undo: "run the command again",
+            },
+            Self::InterruptedRemoval => Description {
+                act: Act::Delete,
+                what: "a half-removed volume is deleted when the agent starts",
+                when: "its record says that its removal had begun",
+                undo: "only from a backup",
+            },
+            Self::AnonymousVolume => Description {
+                act: Act::Delete,
+                what: "an anonymous volume is removed with its container, as in Docker",
+                when: "the container ran with `--rm`, was removed with `--volumes`, or was a task of a service outside any stack",
+                undo: "not possible; give the volume a name to keep it",
+            },
+            Self::PreviewLeftovers => Description {
+                act: Act::Delete,
+                what: "a node deletes the volumes that a preview created on it",
+                when: "the preview was removed, and the volume has its name and labels",
+                undo: "not possible",
+            },
+            Self::BuildCache => Description {
+                act: Act::Delete,
+                what: "a cache mount of builds is deleted",
+                when: "the disk is short of space or the build cache is pruned, and no build uses it",
+                undo: "not needed: the next build fills it again",
             },
 
             // Decided when a backup is made.

@@ -285,6 +285,8 @@ pub struct TrashRow {
     node: String,
     key: String,
     kind: &'static str,
+    cause: &'static str,
+    size_bytes: Option<u64>,
     removed_at: String,
     expires_at: String,
     #[serde(skip)]
@@ -303,6 +305,8 @@ impl TrashRow {
             node: node.to_owned(),
             key: entry.key.clone(),
             kind: if volume.is_live { "volume" } else { "copy" },
+            cause: trash_cause(entry),
+            size_bytes: entry.used_bytes,
             removed_at: time::rfc3339(entry.removed_at_ms),
             expires_at: time::rfc3339(entry.expires_at_ms),
             age: time::age(entry.removed_at_ms, time::now_ms()),
@@ -311,13 +315,34 @@ impl TrashRow {
     }
 }
 
+/// How an entry got into the trash.
+#[must_use]
+pub fn trash_cause(entry: &v1::TrashEntry) -> &'static str {
+    use v1::trash_entry::Origin;
+
+    match entry.origin() {
+        Origin::Unspecified => "removed or replaced",
+        Origin::Removed => "removed",
+        Origin::Replaced => "replaced",
+        Origin::ReplacedByRestore => "replaced by a restore",
+        Origin::ReplacedByImport => "replaced by an import",
+        Origin::ReplacedByRename => "replaced by a rename",
+        Origin::ReplacedByUndelete => "replaced by an undelete",
+        Origin::Unused => "fetched but never used",
+        Origin::Unrecorded => "found without a record",
+    }
+}
+
 impl Row for TrashRow {
     fn headings() -> Vec<&'static str> {
-        vec!["NAME", "NODE", "KIND", "REMOVED", "EXPIRES", "KEY"]
+        vec!["NAME", "NODE", "KIND", "CAUSE", "SIZE", "REMOVED", "EXPIRES", "KEY"]
     }
 
     fn cells(&self) -> Vec<String> {
-        [&self.name, &self.node, self.kind, &self.age, &self.time_left, &self.key].map(str::to_owned).into()
+        let size = self.size_bytes.map(bytes).unwrap_or_default();
+        [&self.name, &self.node, self.kind, self.cause, &size, &self.age, &self.time_left, &self.key]
+            .map(str::to_owned)
+            .into()
     }
 }
 

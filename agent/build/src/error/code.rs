@@ -72,6 +72,7 @@ pub fn pull_code(error: &PullError) -> Code {
         | PullError::Interrupted
         | PullError::ReaderGone => Code::Unavailable,
         PullError::Absent { .. } => Code::NotFound,
+        PullError::NoRoom(_) => Code::FailedPrecondition,
         PullError::Malformed(_) | PullError::Ambiguous { .. } | PullError::Archive { .. } => {
             Code::InvalidArgument
         }

@@ -28,6 +28,9 @@ pub enum Failure {
     #[error("{source}{}", hint.as_ref().map(|hint| format!(": {hint}")).unwrap_or_default())]
     StepNotStarted { source: Arc<EngineError>, hint: Option<String> },
 
+    #[error(transparent)]
+    NoRoom(Box<agent_engine::space::NoRoom>),
+
     // The client's session.
     #[error("the client has not opened the session {0:.100}")]
     SessionNotOpened(String),

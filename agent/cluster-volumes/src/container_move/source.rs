@@ -7,6 +7,7 @@ use agent_engine::container::restart::RestartPolicy;
 use agent_engine::storage::Error;
 use agent_engine::volume::{Removal, Stored, VolumeError};
 use agent_engine::{ContainerState, EngineError};
+use data_gate::node;
 use proto::v1::get_container_outcome_response::Outcome;
 use proto::v1::send_container_part_request::Part;
 use proto::v1::{self, ContainerTicket, VolumeClaim};
@@ -170,12 +171,11 @@ impl ClusterVolumes {
                 if let Some(container) = container {
                     engine.remove(&container.id, true).await?;
                 }
-                for name in offer
-                    .volumes
-                    .iter()
-                    .filter(|name| self.store().stored(name).is_some_and(|it| it.is_movable()))
-                {
-                    match engine.remove_volume(name, Removal::ToTrash).await {
+                for name in &offer.volumes {
+                    // The target has only the data that was in the engine's directory.
+                    let has_moved = self.store().stored(name).is_some_and(|stored| stored.is_movable());
+                    let Some(permit) = node::moved(has_moved) else { continue };
+                    match engine.remove_volume(name, Removal::ToTrash, permit).await {
                         Ok(()) | Err(EngineError::Volume(VolumeError::InUse { .. })) => {}
                         Err(error) => return Err(error.into()),
                     }

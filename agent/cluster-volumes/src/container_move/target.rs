@@ -7,9 +7,10 @@ use std::time::Duration;
 use agent_engine::container::mount::{Kind, Storage};
 use agent_engine::storage::rsync::Mirror;
 use agent_engine::storage::tool;
-use agent_engine::volume::{Mark, Removal, Role};
+use agent_engine::volume::{Mark, Removal, Role, VolumeError};
 use agent_engine::{Description, EngineError};
 use bytes::Bytes;
+use data_gate::node;
 use futures::StreamExt as _;
 use proto::v1::get_container_outcome_response::Outcome;
 use proto::v1::send_container_part_request::Part;
@@ -242,7 +243,8 @@ impl ClusterVolumes {
             }
             let remote =
                 Remote { client: taking.client.clone(), claim, progress: Arc::clone(&taking.progress) };
-            remote.fetch_files(&mut mirrors[index], &opened, is_final).await?;
+            let target = self.store().stored(name).ok_or_else(|| VolumeError::NotFound(name.clone()))?;
+            self.fetch_files(&remote, &target, &mut mirrors[index], &opened, is_final).await?;
         }
         Ok(())
     }
@@ -262,17 +264,20 @@ impl ClusterVolumes {
             }
             _ => false,
         });
-        if is_complete || container.as_ref().is_some_and(|container| container.started_at_ms.is_some()) {
+
+        let has_run = container.as_ref().is_some_and(|container| container.started_at_ms.is_some());
+        let Some(permit) = node::unfinished(is_complete || has_run) else {
             self.write_journal(ticket, Some(Journal::Taken)).await?;
             return Ok(true);
-        }
+        };
+
         if let Some(container) = container {
             engine.remove(&container.id, true).await?;
         }
         for name in volumes {
             match self.store().stored(name).map(|stored| stored.mark) {
-                Some(Some(ARRIVING)) => self.store().remove_marked(name).await?,
-                Some(None) if owns_volumes => engine.remove_volume(name, Removal::ToTrash).await?,
+                Some(Some(ARRIVING)) => self.store().delete(name, permit).await?,
+                Some(None) if owns_volumes => engine.remove_volume(name, Removal::ToTrash, permit).await?,
                 _ => {}
             }
         }

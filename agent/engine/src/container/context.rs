@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use agent_base::events::Events;
+use agent_base::space::Space;
 use tokio::sync::watch;
 
 use crate::attestor::Attestor;
@@ -34,6 +35,7 @@ pub(crate) struct Context {
     pub(crate) images: Images,
     pub(crate) snapshots: Snapshots,
     pub(crate) volumes: Volumes,
+    pub(crate) space: Space,
     pub(crate) network: Network,
     pub(crate) networks: Networks,
     pub(crate) told: Events,
@@ -74,7 +76,8 @@ impl Context {
         let registries =
             RegistryOptions { settings: config.registries.clone(), ..RegistryOptions::default() };
         let images = Images::open(content, snapshots.clone(), &records, registries).telling(told.clone());
-        let images = images.unpacking_by(config.keeper_program.clone());
+        let space = Space::default();
+        let images = images.unpacking_by(config.keeper_program.clone()).guarded_by(space.clone());
         let (network, networks, dns) = open_networks(&config, &records, told.clone()).await?;
         let config = Arc::new(config);
         let registry = Arc::new(Registry::open(Arc::clone(&config), &records).await?);
@@ -88,6 +91,7 @@ impl Context {
             images,
             snapshots,
             volumes,
+            space,
             network,
             networks,
             told,

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use agent_runtime::container::{ContainerSpec, DESCRIPTOR};
 use agent_runtime::detached::{self, Propagation, ReadOnly};
+use data_gate::node;
 use oci_spec::runtime::{Mount as OciMount, MountBuilder};
 use rustix::fs::FileType;
 
@@ -239,20 +240,21 @@ impl Mounter {
         Ok(mounted)
     }
 
-    /// Removes the anonymous volumes of a container that goes, but for those that another one has too.
+    /// Removes the anonymous volumes of a container that goes, if it takes them along. Those that another one has too stay.
     pub(crate) async fn remove_anonymous(&self, record: &Record) -> Result<(), EngineError> {
-        // One that a slot has adopted is no longer anonymous.
-        let is_anonymous = |name: &str| self.volumes.get(name).is_ok_and(|volume| volume.anonymous);
-        for mount in
-            record.config.mounts.iter().filter(|mount| mount.anonymous && is_anonymous(&mount.source))
-        {
-            match self
-                .volumes
-                .remove(&mount.source, volume::Removal::ToTrash, || {
-                    self.registry.volume_users(&mount.source, Some(&record.id))
-                })
-                .await
-            {
+        let config = &record.config;
+        let container = node::Container {
+            takes_volumes_along: config.remove_volumes || config.auto_remove,
+            is_task: config.task.is_some(),
+        };
+
+        for mount in config.mounts.iter().filter(|mount| mount.anonymous) {
+            // One that a slot has adopted is no longer anonymous.
+            let is_anonymous = self.volumes.get(&mount.source).is_ok_and(|volume| volume.anonymous);
+            let Some(permit) = node::anonymous_volume(container, is_anonymous) else { continue };
+
+            let users = || self.registry.volume_users(&mount.source, Some(&record.id));
+            match self.volumes.remove(&mount.source, volume::Removal::ToTrash, permit, users).await {
                 Ok(()) | Err(volume::VolumeError::NotFound(_) | volume::VolumeError::InUse { .. }) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -137,10 +137,7 @@ impl Teardown {
             blocking(move || end_cgroup(&cgroup)).await?;
         }
         self.snapshots.remove(&record.id).await?;
-        let config = &record.config;
-        if config.remove_volumes || config.auto_remove || config.task.is_some() {
-            self.mounter.remove_anonymous(&record).await?;
-        }
+        self.mounter.remove_anonymous(&record).await?;
         let state_dir = self.config.container_dir(&record.id);
         let log_archive = Arc::clone(&self.log_archive);
         let record = blocking(move || {

@@ -5,11 +5,12 @@ use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use data_gate::node;
 use disk::Room;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockWriteGuard, mpsc};
 
-use super::{Engine, VolumeInUse};
+use super::Engine;
 use crate::EngineError;
 use crate::blocking::blocking;
 use crate::container::mount::{Mount, VolumeOptions};
@@ -34,6 +35,8 @@ const MIN_CACHE_BYTES: u64 = 2 << 30;
 const STEP: &str = "roadstead.build-step";
 /// The label of volumes that steps of several builds share, with the name of their cache.
 const CACHE: &str = "roadstead.build-cache";
+/// Begins the names of those volumes.
+const CACHE_PREFIX: &str = "build-cache-";
 /// What a writable copy is called in its volume.
 const COPY: &str = "it";
 
@@ -47,6 +50,8 @@ pub struct Building {
     own: Mutex<Vec<DiffId>>,
     /// Volumes of writable mounts.
     volumes: Mutex<Vec<String>>,
+    /// Volumes of its cache mounts, which a short disk must not take from it.
+    caches: Mutex<Vec<String>>,
 }
 
 impl Engine {
@@ -62,11 +67,12 @@ impl Engine {
             _waiting: waiting,
             own: Mutex::default(),
             volumes: Mutex::default(),
+            caches: Mutex::default(),
         }
     }
 
     /// Keeps the build cache within its part of the disk, the least recently used going first, and removes what builds wrote
-    /// but neither an image nor the cache has.
+    /// but neither an image nor the cache has. A short disk keeps no build cache.
     pub async fn trim_builds(&self) {
         let images = &self.context.images;
         let room = Room::on(&self.context.config.data_dir);
@@ -75,6 +81,7 @@ impl Engine {
             tracing::warn!(%error, "cannot trim the build cache");
         }
         self.context.collect_quietly().await;
+        self.free_caches_if_short().await;
     }
 
     /// Forgets steps of builds and takes away what only they kept; answers which they were. Without any filter caches that steps
@@ -82,15 +89,49 @@ impl Engine {
     pub async fn prune_builds(&self, filter: CacheFilter) -> Result<Vec<(String, CachedStep)>, EngineError> {
         let mut gone = self.context.images.forget_steps(filter).await?;
         self.context.collect_quietly().await;
-        if filter != CacheFilter::default() {
-            return Ok(gone);
+        if filter == CacheFilter::default() {
+            gone.extend(self.remove_cache_mounts(|_| false).await?);
         }
-        for VolumeInUse { volume, containers, .. } in self.volumes() {
-            let Some(cache) = volume.labels.get(CACHE).filter(|_| containers.is_empty()) else { continue };
-            match self.remove_volume(&volume.name, Removal::ToTrash).await {
+        Ok(gone)
+    }
+
+    /// Deletes the whole build cache, except what running builds rely on.
+    pub(super) async fn drop_build_cache(&self) -> Result<(), EngineError> {
+        // These first: forgetting steps needs a write, which a full disk may refuse.
+        let is_needed = |volume: &String| self.duties.mounted_caches.lock().contains(volume);
+        let mounts = self.remove_cache_mounts(is_needed).await?.len();
+        let steps = self.context.images.forget_steps(CacheFilter::default()).await?.len();
+        self.context.collect_quietly().await;
+
+        if mounts + steps != 0 {
+            tracing::info!(mounts, steps, "deleted the build cache to free disk space");
+        }
+        Ok(())
+    }
+
+    /// Removes the volumes of cache mounts that no container has and that are not needed, and answers them.
+    async fn remove_cache_mounts(
+        &self,
+        is_needed: impl Fn(&String) -> bool,
+    ) -> Result<Vec<(String, CachedStep)>, EngineError> {
+        self.duties.lifecycle.see_off().await;
+        let mut gone = Vec::new();
+        for volume in self.context.volumes.list() {
+            let cache = volume.labels.get(CACHE);
+            let is_of_builder = cache.is_some() && volume.name.starts_with(CACHE_PREFIX);
+            let (Some(cache), Some(permit)) = (cache, node::build_volume(is_of_builder)) else { continue };
+
+            let users = || {
+                let mut users = self.context.registry.volume_users(&volume.name, None);
+                if is_needed(&volume.name) {
+                    users.push("of a build".to_owned());
+                }
+                users
+            };
+            match self.context.volumes.remove(&volume.name, Removal::ToTrash, permit, users).await {
                 Ok(()) => gone.push((volume.name.clone(), CachedStep::mount(cache, volume.created_at_ms))),
-                Err(EngineError::Volume(VolumeError::InUse { .. } | VolumeError::NotFound(_))) => {}
-                Err(error) => return Err(error),
+                Err(VolumeError::InUse { .. } | VolumeError::NotFound(_)) => {}
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(gone)
@@ -241,7 +282,10 @@ impl Building {
 
     /// The volume of a cache mount, which outlives builds. An empty one becomes a copy of `seed`, a directory of a tree.
     pub async fn cache(&self, name: &str, seed: Option<(Tree, Vec<u8>)>) -> Result<String, EngineError> {
-        let volume = format!("build-cache-{}", &Digest::of(name.as_bytes()).hex()[..12]);
+        let volume = format!("{CACHE_PREFIX}{}", &Digest::of(name.as_bytes()).hex()[..12]);
+        self.caches.lock().push(volume.clone());
+        self.engine.duties.mounted_caches.lock().push(volume.clone());
+
         let labels = [(CACHE.to_owned(), name.to_owned())].into();
         let config = VolumeConfig { name: volume.clone(), labels, ..VolumeConfig::default() };
         let _seeding = self.lock(&format!("seed {volume}")).await;
@@ -328,13 +372,25 @@ fn copy_into(volume: &Path, name: &str, tree: Tree, source: Vec<u8>) -> Result<(
 
 impl Drop for Building {
     fn drop(&mut self) {
+        for volume in self.caches.get_mut().drain(..) {
+            let mut mounted = self.engine.duties.mounted_caches.lock();
+            if let Some(index) = mounted.iter().position(|other| *other == volume) {
+                mounted.swap_remove(index);
+            }
+        }
+
         let own = std::mem::take(self.own.get_mut());
         let snapshots = self.engine.context.snapshots.clone();
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         for name in self.volumes.get_mut().drain(..) {
             let engine = self.engine.clone();
             // Only those whose container was never created are still there and unused.
-            runtime.spawn(async move { drop(engine.remove_volume(&name, Removal::ToTrash).await) });
+            let is_of_builder =
+                engine.context.volumes.get(&name).is_ok_and(|it| it.labels.contains_key(STEP));
+            if let Some(permit) = node::build_volume(is_of_builder) {
+                runtime
+                    .spawn(async move { drop(engine.remove_volume(&name, Removal::ToTrash, permit).await) });
+            }
         }
         if !own.is_empty() {
             runtime.spawn_blocking(move || {

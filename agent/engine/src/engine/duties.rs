@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
+use super::short_disk::ShortDisk;
 use crate::container::attach::Streams;
 use crate::container::collectors::Collectors;
 use crate::container::context::Context;
@@ -37,6 +40,9 @@ pub(super) struct Duties {
     pub(super) recovery: Arc<Recovery>,
     /// Steps of builds that are running, and cache mounts that one of them has for itself.
     pub(super) build_locks: Locks,
+    /// The volumes of the cache mounts of running builds, once for each use.
+    pub(super) mounted_caches: Mutex<Vec<String>>,
+    pub(super) short_disk: ShortDisk,
 }
 
 impl Duties {
@@ -72,6 +78,8 @@ impl Duties {
             copier,
             recovery,
             build_locks: Locks::default(),
+            mounted_caches: Mutex::default(),
+            short_disk: ShortDisk::default(),
         }
     }
 }

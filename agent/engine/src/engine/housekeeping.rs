@@ -6,12 +6,12 @@
 //! what a container uses, or what was pulled or used a short while ago. The longest unused goes first.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use agent_base::now_ms;
 use agent_base::opaque::Opaque;
+use disk::Room;
 use tokio::sync::{Notify, watch};
 
 use crate::EngineError;
@@ -53,56 +53,48 @@ pub(super) async fn keep(
 
 /// Removes unused images if the file system is too full, until it is not.
 async fn make_room(context: &Context, gc: ImageGc) -> Result<(), EngineError> {
-    let full =
-        |mark: u8| fullness(&context.config.data_dir).is_some_and(|percent| percent >= u64::from(mark));
-    if !full(gc.high) {
+    let percent = || Room::on(&context.config.data_dir).map_or(0, |room| room.percent_used());
+    if percent() < gc.high {
         return Ok(());
     }
-    context.images.give_up_unfinished().await?;
-    context.images.empty_cache().await?;
-    context.images.collect(|| context.registry.images_in_use()).await?;
-    let spare = u64::try_from(gc.spare.as_millis()).unwrap_or(u64::MAX);
-    let mut count = 0;
-    let mut bytes = 0;
-    for id in context.images.expendable(now_ms().saturating_sub(spare)).await? {
-        if !full(gc.low) {
-            break;
-        }
-        let users = |all: &BTreeSet<Digest>, names: &[Reference]| context.registry.image_users(all, names);
-        if let Some(freed) =
-            context.images.make_room(&id, &users, &|| context.registry.images_in_use()).await?
-        {
-            tracing::info!(image = %id, bytes = freed.bytes(), "removed an unused image to free disk space");
-            (count, bytes) = (count + 1, bytes + freed.bytes());
-        }
-    }
-    let percent = fullness(&context.config.data_dir).unwrap_or_default();
-    if full(gc.low) {
+
+    remove_garbage(context).await?;
+    remove_unused_images(context, gc.spare, || percent() < gc.low).await?;
+
+    if percent() >= gc.low {
         tracing::warn!(
-            percent,
-            removed = count,
-            bytes,
+            percent = percent(),
             "disk usage is still above the target, and no more images can be removed"
         );
     }
     Ok(())
 }
 
-/// How full the file system of a directory is, in percent, as `df` counts it; `None` when it does not say.
-fn fullness(directory: &Path) -> Option<u64> {
-    let stat = rustix::fs::statvfs(directory).ok()?;
-    let used = stat.f_blocks.saturating_sub(stat.f_bfree);
-    let all = used.saturating_add(stat.f_bavail);
-    (all > 0).then(|| used.saturating_mul(100).div_ceil(all))
+/// Removes what belongs to no image, what interrupted pulls have brought, and the registry's cache.
+pub(super) async fn remove_garbage(context: &Context) -> Result<(), EngineError> {
+    context.images.give_up_unfinished().await?;
+    context.images.empty_cache().await?;
+    context.images.collect(|| context.registry.images_in_use()).await?;
+    Ok(())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Removes images that were not used within `spare` and can be pulled again, until there is enough room.
+pub(super) async fn remove_unused_images(
+    context: &Context,
+    spare: Duration,
+    is_enough: impl Fn() -> bool,
+) -> Result<(), EngineError> {
+    let spare_ms = u64::try_from(spare.as_millis()).unwrap_or(u64::MAX);
+    let users = |all: &BTreeSet<Digest>, names: &[Reference]| context.registry.image_users(all, names);
+    let in_use = || context.registry.images_in_use();
 
-    #[test]
-    fn a_file_system_says_how_full_it_is() {
-        assert!(fullness(Path::new("/")).is_some_and(|percent| percent <= 100));
-        assert_eq!(fullness(Path::new("/nowhere")), None);
+    for id in context.images.expendable(now_ms().saturating_sub(spare_ms)).await? {
+        if is_enough() {
+            break;
+        }
+        if let Some(freed) = context.images.make_room(&id, &users, &in_use).await? {
+            tracing::info!(image = %id, bytes = freed.bytes(), "removed an unused image to free disk space");
+        }
     }
+    Ok(())
 }

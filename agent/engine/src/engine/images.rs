@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, Write};
 
+use agent_base::space::Work;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
@@ -83,14 +84,13 @@ impl Engine {
     ) -> Result<Vec<Loaded>, EngineError> {
         self.context.registry.check_open()?;
         let engine = self.clone();
-        while_wanted(|caller| async move {
-            Ok(engine
-                .context
-                .images
-                .load(archive, platform, progress, &|| engine.context.registry.images_in_use(), caller)
-                .await?)
-        })
-        .await
+        let load = while_wanted(|caller| async move {
+            let in_use = || engine.context.registry.images_in_use();
+            Ok(engine.context.images.load(archive, platform, progress, &in_use, caller).await?)
+        });
+
+        let work = Work::new("the loading of images", &self.context.config.data_dir);
+        self.space().run(work, load).await.map_err(PullError::NoRoom)?
     }
 
     /// Makes an image of an archive of a file system, plain or compressed with gzip, that arrives piece by piece;

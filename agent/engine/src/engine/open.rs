@@ -24,7 +24,11 @@ impl Engine {
         let duties = Arc::new(Opaque::new(Duties::new(&context)));
         let engine = Engine { context: Arc::new(Opaque::new(context)), duties, swept: Arc::default() };
         match engine.recover().await {
-            Ok(swept) => Ok(Engine { swept: Arc::new(swept), ..engine }),
+            Ok(swept) => {
+                let engine = Engine { swept: Arc::new(swept), ..engine };
+                engine.begin_guarding_space();
+                Ok(engine)
+            }
             Err(error) => {
                 engine.context.keeper.end_if_useless().await;
                 Err(error)

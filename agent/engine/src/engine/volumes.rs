@@ -7,6 +7,7 @@ use std::sync::Arc;
 use agent_runtime::keeper::client::ClientError;
 use agent_runtime::keeper::protocol::ErrorKind;
 use container_spec::task::STACK_LABEL;
+use data_gate::Permit;
 
 use super::{Engine, to_its_end};
 use crate::container::mount::Kind;
@@ -67,7 +68,12 @@ impl Engine {
     }
 
     /// Removes a volume and what is in it.
-    pub async fn remove_volume(&self, name: &str, removal: Removal) -> Result<(), EngineError> {
+    pub async fn remove_volume(
+        &self,
+        name: &str,
+        removal: Removal,
+        permit: Permit,
+    ) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
         let engine = self.clone();
         let name = name.to_owned();
@@ -76,7 +82,7 @@ impl Engine {
             Ok(engine
                 .context
                 .volumes
-                .remove(&name, removal, || engine.context.registry.volume_users(&name, None))
+                .remove(&name, removal, permit, || engine.context.registry.volume_users(&name, None))
                 .await?)
         })
         .await
@@ -86,7 +92,12 @@ impl Engine {
     ///
     /// # Errors
     /// When the host refuses; those before are gone.
-    pub async fn prune_volumes(&self, all: bool, removal: Removal) -> Result<Vec<String>, EngineError> {
+    pub async fn prune_volumes(
+        &self,
+        all: bool,
+        removal: Removal,
+        permit: Permit,
+    ) -> Result<Vec<String>, EngineError> {
         let mut removed = Vec::new();
         let mut bytes = 0_u64;
         let mut refused = None;
@@ -98,7 +109,7 @@ impl Engine {
             }
             let mountpoint = volume.mountpoint.clone();
             let size = tokio::task::spawn_blocking(move || size::of(&mountpoint)).await;
-            match self.remove_volume(&volume.name, removal).await {
+            match self.remove_volume(&volume.name, removal, permit).await {
                 Ok(()) => {
                     removed.push(volume.name);
                     // What could not be looked at in full counts for nothing.

@@ -1,7 +1,6 @@
 //! Volumes whose data a cluster moves between hosts. The engine keeps a [`Mark`] on each, and by it alone decides whether a
 //! container may start; everything else is the agent's.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use agent_runtime::keeper::boot_ms;
@@ -9,7 +8,7 @@ use agent_volume::image::Image;
 use serde::{Deserialize, Serialize};
 
 use super::driver::Store;
-use super::{Record, VolumeConfig, VolumeError, Volumes, blocking, directory};
+use super::{Record, VolumeConfig, VolumeError, Volumes};
 use crate::records::Durability;
 use container_spec::mount::{Kind, Mount};
 
@@ -138,28 +137,6 @@ impl Volumes {
             image.mount().await
         });
         Ok(mounting.await.map_err(|error| super::host("mount", &self.of(name), error))??)
-    }
-
-    /// From now on the volume's data is its image; its directory is deleted.
-    ///
-    /// # Errors
-    /// As [`Volumes::set_mark`].
-    pub async fn switch_to_image(&self, name: &str) -> Result<(), VolumeError> {
-        self.change(name, |record| {
-            record.store = Store::Image;
-            record.options = BTreeMap::new();
-        })
-        .await?;
-        let old = self.of(name).join("data");
-        blocking(move || directory::delete(&old)).await
-    }
-
-    /// Deletes a marked volume. Containers that have it cannot start any more.
-    pub async fn remove_marked(&self, name: &str) -> Result<(), VolumeError> {
-        let entry = self.entry(name)?;
-        let _work = entry.work.lock().await;
-        self.inner.leases.lock().remove(name);
-        self.erase(name, &entry, Durability::Synced).await
     }
 
     /// Until when, by [`boot_ms`], containers may use a volume; `None`: it has had no lease since this engine started.

@@ -3,7 +3,6 @@
 //!
 //! Whatever is in a volume was written by containers, so its tree is only walked by descriptor.
 
-use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::ErrorKind;
 use std::os::fd::{AsFd, OwnedFd};
@@ -34,17 +33,17 @@ pub(super) fn open(volumes: &Volumes) -> Result<(), VolumeError> {
     Ok(())
 }
 
-/// Removes what is in no record.
-pub(super) fn sweep(volumes: &Volumes, known: &BTreeSet<String>) -> Result<(), VolumeError> {
-    for name in names(&volumes.inner.root.join("all"))? {
-        if !known.contains(&name) {
-            tracing::info!(volume = name, "removed an orphan volume directory");
-            if let Some(trash) = discard(volumes, &name, None)? {
-                delete_trash(&trash)?;
-            }
-        }
+/// The names of all volumes that have a directory.
+pub(super) fn all(volumes: &Volumes) -> Result<Vec<String>, VolumeError> {
+    names(&volumes.inner.root.join("all"))
+}
+
+/// Whether anything is in a volume's directory. One that cannot be listed may have files.
+pub(super) fn has_files(volumes: &Volumes, name: &str) -> bool {
+    match fs::read_dir(volumes.of(name).join("data")) {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(error) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
     }
-    Ok(())
 }
 
 fn names(dir: &Path) -> Result<Vec<String>, VolumeError> {

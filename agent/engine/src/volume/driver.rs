@@ -81,6 +81,7 @@ impl Driver for Local {
         self.run(volume, |volumes, volume| open::unmount(volumes, &volume.name))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "`Driver::remove` is itself disallowed")]
     fn remove<'a>(&'a self, volume: &'a Spec) -> BoxFuture<'a, Result<(), VolumeError>> {
         let project = self.project;
         self.run(volume, move |volumes, volume| {
@@ -115,7 +116,7 @@ impl Volumes {
         call!(self, name, record, create)
     }
 
-    /// The caller holds the volume's `work` lock, as for the two below.
+    /// The caller holds the volume's `work` lock, as for the one below.
     pub(super) async fn mount_data(
         &self,
         name: &str,
@@ -135,10 +136,6 @@ impl Volumes {
     ) -> Result<(), VolumeError> {
         *entry.mounted_at.lock() = None;
         call!(self, name, record, unmount)
-    }
-
-    pub(super) async fn remove_data(&self, name: &str, record: &Record) -> Result<(), VolumeError> {
-        call!(self, name, record, remove)
     }
 
     /// Makes a volume available at [`Volumes::open_for_mount`].

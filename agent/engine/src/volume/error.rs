@@ -101,6 +101,17 @@ pub enum VolumeError {
         "volume {0} has on-loss: restore, and this node has no lease for it; it needs to reach the controllers"
     )]
     NoLease(String),
+    /// The disk is too full even for the record of an entry of the trash.
+    #[error(
+        "cannot move volume {name} to the trash, because the disk is full ({cause}); nothing was deleted. Free some space, \
+         or delete the volume for good: ctl volume rm --now {name}"
+    )]
+    NoRoomForTrash {
+        /// The volume.
+        name: String,
+        /// What failed.
+        cause: Box<VolumeError>,
+    },
     /// Its driver failed.
     #[error(transparent)]
     Driver(#[from] agent_volume::Error),

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use agent_volume::{Driver as _, image::Image};
+use data_gate::Permit;
 use tokio::sync::watch;
 
-use super::driver::{Local, Store};
-use super::{Entry, Phase, VolumeError, Volumes, is_set_aside};
+use super::{Origin, VolumeError, Volumes, is_set_aside};
 use crate::records::{Durability, Records, Table};
 
 /// A client may know of a service's removal this much sooner than the node.
@@ -97,6 +96,7 @@ impl Volumes {
         &self,
         name: &str,
         removal: Removal,
+        permit: Permit,
         users: impl Fn() -> Vec<String>,
     ) -> Result<(), VolumeError> {
         let entry = self.entry(name)?;
@@ -105,6 +105,7 @@ impl Volumes {
         {
             self.check_services(name).await?;
         }
+
         let _work = entry.work.lock().await;
         let record = entry.visible().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
         if record.mark.is_some_and(|mark| !mark.is_plain) {
@@ -114,39 +115,13 @@ impl Volumes {
         if !containers.is_empty() {
             return Err(VolumeError::InUse { name: name.to_owned(), containers });
         }
-        // Only when asked for: a creation that failed here may have found the plugin's volume with data in it.
-        if matches!(record.store, Store::Plugin(_)) {
-            self.remove_data(name, &record).await?;
-        }
-        match removal == Removal::ToTrash && (record.mark.is_some() || is_set_aside(name)) {
-            true => self.discard(name, &entry).await?,
-            false => self.erase(name, &entry, Durability::Synced).await?,
-        }
-        self.tell("destroy", name, record.driver());
-        Ok(())
-    }
 
-    /// Takes away all that this host has of a volume. The caller holds its `work` lock.
-    pub(super) async fn erase(
-        &self,
-        name: &str,
-        entry: &Entry,
-        durability: Durability,
-    ) -> Result<(), VolumeError> {
-        let record = entry.record().clone();
-        if let Some(mut record) = record {
-            record.phase = Phase::Removing;
-            self.store(name, entry, record.clone(), Durability::Volatile).await?;
-            // Also one that was being filled to take the directory's place.
-            Image::at(&self.of(name)).delete().await?;
-            Local { volumes: self.clone(), project: record.project }
-                .remove(&self.spec(name, &record))
-                .await?;
-            self.inner.table.delete(name, durability).await?;
+        // Only here: a creation that has failed may have found the plugin's volume with data in it.
+        self.delete_at_plugin(name, &record, permit).await?;
+        if removal == Removal::ToTrash && (record.mark.is_some() || is_set_aside(name)) {
+            self.trash_locked(name, &entry, Origin::Removed, permit).await
+        } else {
+            self.delete_locked(name, &entry, permit).await
         }
-        self.entries().remove(name);
-        *entry.record() = None;
-        self.inner.changes.send_replace(());
-        Ok(())
     }
 }

@@ -70,6 +70,14 @@ impl Volumes {
         Ok(())
     }
 
+    /// Finishes a rename to `to` that has failed halfway.
+    pub(super) async fn resume_rename(&self, to: &str) -> Result<(), VolumeError> {
+        let entry = self.entry(to)?;
+        let _work = entry.work.lock().await;
+        let record = entry.usable().ok_or_else(|| VolumeError::NotFound(to.to_owned()))?;
+        self.finish_rename(to, &entry, record).await
+    }
+
     pub(super) async fn finish_renames(&self) -> Result<(), VolumeError> {
         for (name, entry) in self.snapshot() {
             let Some(record) = entry.record().clone() else { continue };

@@ -1,5 +1,7 @@
 //! Volumes on a directory of this host: making, filling, removing, and what a crash leaves.
 
+use std::time::Duration;
+
 use super::*;
 
 struct Place {
@@ -31,6 +33,11 @@ impl Place {
         let entries = std::fs::read_dir(self.dir.path().join("volumes").join(of)).unwrap();
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the tests stand in for a user")]
+fn asked() -> data_gate::Permit {
+    data_gate::Permit::for_command(data_gate::Command::Remove)
 }
 
 fn called(name: &str) -> VolumeConfig {
@@ -69,13 +76,13 @@ async fn a_recursive_bind_mount_of_the_data_directory_blocks_neither_removal_nor
     let chroot = tempfile::tempdir().unwrap();
     mount::mount_bind_recursive(place.dir.path(), chroot.path()).unwrap();
     mount::mount_change(chroot.path(), MountPropagationFlags::PRIVATE | MountPropagationFlags::REC).unwrap();
-    volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
+    volumes.remove("data", Removal::ToTrash, asked(), Vec::new).await.unwrap();
     drop(volumes);
     records.close().await;
 
     let (records, volumes) = place.open().await;
     volumes.create(called("data")).await.unwrap();
-    volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
+    volumes.remove("data", Removal::ToTrash, asked(), Vec::new).await.unwrap();
     assert_eq!(place.names("trash").len(), 1);
     mount::unmount(chroot.path(), UnmountFlags::DETACH).unwrap();
     drop(volumes);
@@ -91,13 +98,13 @@ async fn a_volume_in_use_is_not_removed_and_a_removed_one_leaves_nothing() {
     let (_records, volumes) = place.open().await;
     volumes.create(called("data")).await.unwrap();
     let refused = volumes
-        .remove("data", Removal::ToTrash, || vec!["web".to_owned(), "db".to_owned()])
+        .remove("data", Removal::ToTrash, asked(), || vec!["web".to_owned(), "db".to_owned()])
         .await
         .unwrap_err();
     assert_eq!(refused.to_string(), "volume data is in use by container web, db; remove them first");
-    volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
+    volumes.remove("data", Removal::ToTrash, asked(), Vec::new).await.unwrap();
     assert!(matches!(
-        volumes.remove("data", Removal::ToTrash, Vec::new).await,
+        volumes.remove("data", Removal::ToTrash, asked(), Vec::new).await,
         Err(VolumeError::NotFound(_))
     ));
     assert_eq!((place.names("all"), place.names("trash")), (Vec::new(), Vec::new()));
@@ -280,8 +287,6 @@ async fn an_image_that_was_mounted_during_its_removal_is_cleaned_up_at_the_start
     assert_eq!(place.names("trash"), Vec::<String>::new());
 }
 
-const HOUR_MS: u64 = 3_600_000;
-
 /// A stack's volume `data` with one file.
 async fn create_known(volumes: &Volumes) {
     let mark = Mark { id: 1, epoch: 1, role: Role::Live, needs_lease: false, is_plain: true };
@@ -291,18 +296,87 @@ async fn create_known(volumes: &Volumes) {
 }
 
 #[tokio::test]
-async fn the_trash_keeps_a_volume_for_a_day_unless_the_disk_runs_short() {
+async fn the_trash_knows_the_origin_size_and_age_of_an_entry_across_a_restart() {
     let place = Place::new();
+    let (records, volumes) = place.open().await;
+    create_known(&volumes).await;
+    volumes.move_to_trash("data", Origin::ReplacedByImport, asked()).await.unwrap();
+    assert_eq!(volumes.list(), []);
+
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    volumes.measure_trash().await;
+    volumes.save_trash_ages().await;
+    drop(volumes);
+    records.close().await;
+
     let (_records, volumes) = place.open().await;
-    for (hours, needed, is_pinned, left) in
-        [(24, 0, false, 0), (0, u64::MAX, false, 0), (23, 0, false, 1), (24, u64::MAX, true, 2)]
-    {
-        create_known(&volumes).await;
-        volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
-        assert_eq!(volumes.list(), []);
-        volumes.expire_trash(agent_base::now_ms() + hours * HOUR_MS, needed, |_| is_pinned).await.unwrap();
-        assert_eq!(volumes.trash_entries().len(), left, "after {hours} hours");
+    let [entry] = volumes.trash_entries().try_into().unwrap();
+    assert_eq!((entry.name.as_str(), entry.origin), ("data", Some(Origin::ReplacedByImport)));
+    assert_eq!(entry.size.map(|size| size.inodes), Some(2), "its directory and its file");
+    assert!(entry.kept >= Duration::from_millis(150), "{:?}", entry.kept);
+    assert_eq!(volumes.origin_when_replaced_by(entry.key()), Origin::ReplacedByUndelete);
+}
+
+#[tokio::test]
+async fn acts_say_how_to_undo_them_and_are_kept_until_the_controllers_confirm_them() {
+    let place = Place::new();
+    let (records, volumes) = place.open().await;
+    volumes.set_services(BTreeMap::new());
+    volumes.create(called("own")).await.unwrap();
+    volumes.remove("own", Removal::ToTrash, asked(), Vec::new).await.unwrap();
+    assert_eq!(volumes.unreported_acts(), [], "a host's own volume is no event of the cluster");
+
+    create_known(&volumes).await;
+    volumes.remove("data", Removal::ToTrash, asked(), Vec::new).await.unwrap();
+    let key = volumes.trash_entries()[0].key().to_owned();
+    let full = node::Disk { is_full: true, has_given_up_caches: true, has_own_work: false };
+    volumes.delete(&key, node::evict(node::TrashEntry::default(), full).unwrap()).await.unwrap();
+    drop(volumes);
+    records.close().await;
+
+    let (_records, volumes) = place.open().await;
+    let [trashed, evicted] = volumes.unreported_acts().try_into().unwrap();
+    assert_eq!((trashed.kind, &trashed.undo), (ActKind::Trashed, &format!("ctl volume undelete {key}")));
+    assert_eq!((evicted.kind, evicted.volume.as_str()), (ActKind::Evicted, "data"));
+
+    volumes.confirm_acts(&[trashed]).await;
+    assert_eq!(volumes.unreported_acts(), [evicted]);
+}
+
+#[tokio::test]
+async fn files_whose_records_are_lost_go_to_the_trash_and_come_back() {
+    let place = Place::new();
+    let (records, volumes) = place.open().await;
+    let anonymous = "a".repeat(64);
+    for name in ["data", &anonymous] {
+        let made = volumes.create(called(name)).await.unwrap();
+        std::fs::write(made.mountpoint.join("x"), "kept").unwrap();
     }
+    drop(volumes);
+    records.close().await;
+    std::fs::remove_dir_all(place.dir.path().join("records")).unwrap();
+
+    let (_records, volumes) = place.open().await;
+    let entries = volumes.trash_entries();
+    assert_eq!(entries.len(), 2);
+    for entry in entries {
+        assert_eq!(entry.origin, Some(Origin::Unrecorded));
+        volumes.rename(entry.key(), &entry.name, None, None).await.unwrap();
+        let back = volumes.get(&entry.name).unwrap();
+        assert_eq!(std::fs::read_to_string(back.mountpoint.join("x")).unwrap(), "kept");
+    }
+}
+
+#[tokio::test]
+async fn a_volume_that_cannot_move_to_the_trash_is_not_deleted() {
+    let place = Place::new();
+    let (records, volumes) = place.open().await;
+    create_known(&volumes).await;
+    let file = volumes.get("data").unwrap().mountpoint.join("x");
+    records.close().await;
+
+    assert!(volumes.remove("data", Removal::ToTrash, asked(), Vec::new).await.is_err());
+    assert_eq!(std::fs::read_to_string(file).unwrap(), "kept");
 }
 
 #[tokio::test]
@@ -310,14 +384,14 @@ async fn each_way_into_the_trash_is_announced() {
     let place = Place::new();
     let (_records, volumes) = place.open().await;
     create_known(&volumes).await;
-    let staged = volumes.begin_staging("data").await.unwrap().config.name;
+    let staged = volumes.begin_staging("data", Origin::FetchedForRestore).await.unwrap().config.name;
 
     let changes = volumes.changes();
     volumes.finish_staging(&staged).await.unwrap();
     assert!(changes.has_changed().unwrap());
 
     let changes = volumes.changes();
-    volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
+    volumes.remove("data", Removal::ToTrash, asked(), Vec::new).await.unwrap();
     assert!(changes.has_changed().unwrap());
     assert_eq!(volumes.trash_entries().len(), 2);
 }
@@ -328,7 +402,7 @@ async fn a_rename_that_a_crash_interrupts_is_finished_and_a_partial_restore_is_d
         let place = Place::new();
         let (records, volumes) = place.open().await;
         create_known(&volumes).await;
-        let partial = volumes.begin_staging("data").await.unwrap().config.name;
+        let partial = volumes.begin_staging("data", Origin::FetchedForRestore).await.unwrap().config.name;
         let announced = Record {
             renamed_from: Some("data".to_owned()),
             ..volumes.entry("data").unwrap().usable().unwrap()

@@ -1,46 +1,117 @@
-//! The trash: volumes under keys that nobody sees, which are deleted after a day, or sooner when the disk runs short.
+//! The trash: volumes under keys that no container can mount. This file knows what each entry is, how large it is, and how
+//! long it has been there. It deletes nothing.
 //!
 //! Data that is to take a volume's place is put together here too, so a restore or import that is abandoned leaves nothing.
+//!
+//! An entry's age is counted on the kernel's boot clock while the agent runs, and saved now and then. Setting the time of
+//! day does not change it, and time in which the agent was off does not count.
 
+use std::cmp::Reverse;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_base::now_ms;
-use container_spec::mount::backup::GRACE_PERIOD;
+use agent_runtime::keeper::boot_ms;
 use container_spec::preview::PREVIEW_LABEL;
 use container_spec::task::SLOT_LABEL;
-use disk::Room;
+use disk::Amount;
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Mark, Record, Role, Stored, VolumeConfig, VolumeError, Volumes};
+use super::{Mark, Role, Stored, VolumeConfig, VolumeError, Volumes};
 use crate::records::Durability;
+use crate::snapshot::size;
 
 /// Characters of a volume's name that stay in a name which is made from it.
 const MAX_STEM: usize = 160;
-/// A disk runs short below this much free space, or a twentieth of its size if that is less.
-const MIN_FREE: u64 = 5 << 30;
-/// For so long a short disk does not take data that waits for its name.
-const STAGED_GRACE: Duration = Duration::from_secs(3600);
 const SET_ASIDE: &str = ".kept-";
 
+/// How an entry got into the trash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Origin {
+    Removed,
+    /// Data on another node took its place, so this node does not know by which command.
+    Replaced,
+    ReplacedByRestore,
+    ReplacedByImport,
+    ReplacedByRename,
+    ReplacedByUndelete,
+    FetchedForRestore,
+    FetchedForImport,
+    /// It lasts only while the export runs.
+    CopiedForExport,
+    /// It was found on the disk without a record.
+    Unrecorded,
+}
+
+/// The part of a volume's record that puts it in the trash.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Trashed {
-    name: String,
+    /// The name that it had, or is meant for.
+    pub(super) name: String,
+    /// When it arrived, by the time of day. It is only shown.
     at_ms: u64,
-    cause: Cause,
+    /// Older agents read this, and fail on other values.
+    #[serde(rename = "cause")]
+    stage: Stage,
+    /// `None` in the records of older agents.
+    #[serde(default)]
+    origin: Option<Origin>,
+    /// Its age at `counted_at`.
+    #[serde(default)]
+    kept_ms: u64,
+    /// By [`boot_ms`]; `None` stands for the start of this agent.
+    #[serde(skip)]
+    counted_at: Option<u64>,
+    #[serde(default)]
+    size: Option<Size>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Cause {
+enum Stage {
+    /// It was a volume.
     Removed,
+    /// It is still being written.
     Filling,
+    /// It is complete, and waits for its name.
     Staged,
 }
 
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct Size {
+    bytes: u64,
+    inodes: u64,
+}
+
 impl Trashed {
+    /// For a volume that arrives now.
+    pub(super) fn new(name: &str, origin: Origin) -> Self {
+        Self {
+            name: name.to_owned(),
+            at_ms: now_ms(),
+            stage: Stage::Removed,
+            origin: Some(origin),
+            kept_ms: 0,
+            counted_at: Some(boot_ms()),
+            size: None,
+        }
+    }
+
     pub(super) fn is_partial(&self) -> bool {
-        self.cause == Cause::Filling
+        self.stage == Stage::Filling
+    }
+
+    /// Whether it has never been a volume.
+    pub(super) fn is_unused(&self) -> bool {
+        self.stage != Stage::Removed
+    }
+
+    /// Both times are by [`boot_ms`].
+    fn age_ms(&self, opened_at: u64, now: u64) -> u64 {
+        self.kept_ms.saturating_add(now.saturating_sub(self.counted_at.unwrap_or(opened_at)))
     }
 }
 
@@ -49,12 +120,25 @@ impl Trashed {
 pub struct TrashEntry {
     /// The name that it had, or is meant for.
     pub name: String,
-    /// When it got here, in milliseconds since 1970.
+    /// When it got here, in milliseconds since 1970. The clock may have been wrong.
     pub at_ms: u64,
-    /// It never had that name.
-    pub is_staged: bool,
+    /// How long agents have seen it here.
+    pub kept: Duration,
+    /// `None` if an older agent put it here.
+    pub origin: Option<Origin>,
+    /// It was fetched for a restore or an import, and has never had its name.
+    pub is_unused: bool,
+    /// What it takes of the disk; `None` until [`Volumes::measure_trash`] has seen it.
+    pub size: Option<Amount>,
     /// Its data, under the entry's key.
     pub stored: Stored,
+}
+
+impl TrashEntry {
+    /// Unique on this node.
+    pub fn key(&self) -> &str {
+        &self.stored.config.name
+    }
 }
 
 /// Whether a volume has writes that a failover left behind.
@@ -66,50 +150,74 @@ pub fn is_set_aside(name: &str) -> bool {
 impl Volumes {
     /// The trash, oldest first.
     pub fn trash_entries(&self) -> Vec<TrashEntry> {
+        let now = boot_ms();
         let mut entries = Vec::new();
-        for (key, entry) in self.snapshot() {
-            let trashed = entry.record().as_ref().and_then(|record| record.trashed.clone());
-            if let Some(Trashed { name, at_ms, cause }) = trashed.filter(|trashed| !trashed.is_partial()) {
-                entries.extend(self.stored(&key).map(|stored| TrashEntry {
-                    name,
-                    at_ms,
-                    is_staged: cause == Cause::Staged,
-                    stored,
-                }));
-            }
+        for (key, _) in self.snapshot() {
+            let Some(trashed) = self.trashed(&key).filter(|trashed| !trashed.is_partial()) else { continue };
+            let Some(stored) = self.stored(&key) else { continue };
+            entries.push(TrashEntry {
+                at_ms: trashed.at_ms,
+                kept: Duration::from_millis(trashed.age_ms(self.inner.opened_at, now)),
+                origin: trashed.origin,
+                is_unused: trashed.is_unused(),
+                size: trashed.size.map(|Size { bytes, inodes }| Amount { bytes, inodes }),
+                name: trashed.name,
+                stored,
+            });
         }
-        entries.sort_by_key(|entry| entry.at_ms);
+
+        entries.sort_by_key(|entry| (Reverse(entry.kept), entry.at_ms));
         entries
     }
 
-    fn new_key(&self, name: &str) -> String {
+    fn trashed(&self, key: &str) -> Option<Trashed> {
+        self.entry(key).ok()?.record().as_ref()?.trashed.clone()
+    }
+
+    /// A directory on the file system that has the volumes and the trash.
+    pub fn root(&self) -> &Path {
+        &self.inner.root
+    }
+
+    /// Whether the trash has entries, and is on the same file system as `dir`.
+    pub fn has_trash_on(&self, dir: &Path) -> bool {
+        let has_entries = self.entries().values().any(|entry| {
+            let record = entry.record();
+            record.as_ref().and_then(|record| record.trashed.as_ref()).is_some_and(|it| !it.is_partial())
+        });
+        let device = |path: &Path| std::fs::metadata(path).ok().map(|found| found.dev());
+        has_entries && device(dir) == device(&self.inner.root)
+    }
+
+    /// What a volume is in the trash if `replacement`, a volume or a key, takes its place.
+    pub fn origin_when_replaced_by(&self, replacement: &str) -> Origin {
+        match self.trashed(replacement) {
+            None => Origin::ReplacedByRename,
+            Some(trashed) if !trashed.is_unused() => Origin::ReplacedByUndelete,
+            Some(Trashed { origin: Some(Origin::FetchedForImport), .. }) => Origin::ReplacedByImport,
+            Some(_) => Origin::ReplacedByRestore,
+        }
+    }
+
+    /// For an entry that is being filled: the name that it is meant for, and its purpose.
+    pub fn staging_of(&self, key: &str) -> Option<(String, Origin)> {
+        let trashed = self.trashed(key).filter(Trashed::is_partial)?;
+        Some((trashed.name, trashed.origin?))
+    }
+
+    pub(super) fn new_key(&self, name: &str) -> String {
         format!("{name:.MAX_STEM$}.trash-{}-{}", now_ms(), self.inner.next.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn is_short_of(&self, bytes: u64) -> bool {
-        Room::on(&self.inner.root)
-            .is_ok_and(|room| room.free.saturating_sub(bytes) < (room.total / 20).min(MIN_FREE))
-    }
-
-    /// Moves a volume to the trash, whoever has it.
-    pub async fn move_to_trash(&self, name: &str) -> Result<(), VolumeError> {
-        let entry = self.entry(name)?;
-        let _work = entry.work.lock().await;
-        self.discard(name, &entry).await
-    }
-
-    /// The caller holds the `work` lock.
-    pub(super) async fn discard(&self, name: &str, entry: &Entry) -> Result<(), VolumeError> {
-        let has_data_here = self.stored(name).is_some_and(|stored| stored.is_movable());
-        let Some(record) = entry.usable().filter(|_| has_data_here) else {
-            return self.erase(name, entry, Durability::Synced).await;
-        };
-        let trashed = Some(Trashed { name: name.to_owned(), at_ms: now_ms(), cause: Cause::Removed });
-        match self.move_record(name, entry, &self.new_key(name), Record { trashed, ..record }).await {
-            // A full disk must not keep what could free it.
-            Err(_) if self.is_short_of(0) => self.erase(name, entry, Durability::Synced).await,
-            moved => moved,
+    /// The key under which an earlier attempt has begun to move a volume to the trash.
+    pub(super) fn unfinished_move_to_trash(&self, name: &str) -> Option<String> {
+        for (key, entry) in self.snapshot() {
+            let Some(record) = entry.usable() else { continue };
+            if record.trashed.is_some() && record.renamed_from.as_deref() == Some(name) {
+                return Some(key);
+            }
         }
+        None
     }
 
     /// Keeps live data that another node has taken over as an ordinary volume, and answers its name.
@@ -117,59 +225,112 @@ impl Volumes {
         let mut names = (mark.epoch..u64::MAX)
             .map(|epoch| format!("{name:.MAX_STEM$}{SET_ASIDE}{}-{epoch}", mark.id / 1000));
         let kept = names.find(|kept| self.entry(kept).is_err()).unwrap_or_default();
+
         // Without its labels: removing its stack must not take it along, unless that is a preview.
         let labels = self.stored(name).map(|stored| stored.config.labels);
         let mut labels = labels.filter(|labels| labels.contains_key(PREVIEW_LABEL)).unwrap_or_default();
         labels.remove(SLOT_LABEL);
-        self.rename(name, &kept, None, Some(labels)).await.map(|()| kept)
+
+        self.rename(name, &kept, None, Some(labels)).await?;
+        Ok(kept)
     }
 
     /// Creates an empty entry for data that is to be the volume `name`. It counts after [`Volumes::finish_staging`].
-    pub async fn begin_staging(&self, name: &str) -> Result<Stored, VolumeError> {
+    pub async fn begin_staging(&self, name: &str, purpose: Origin) -> Result<Stored, VolumeError> {
         super::check_name(name)?;
         let key = self.new_key(name);
         let mut options = self.stored(name).map(|stored| stored.config.options).unwrap_or_default();
         options.retain(|option, _| option == "size");
+
+        let config = VolumeConfig { name: key.clone(), options, ..VolumeConfig::default() };
         let hidden = Mark { id: 0, epoch: 0, role: Role::Copy, needs_lease: false, is_plain: false };
-        let stored = self
-            .create_marked(
-                VolumeConfig { name: key.clone(), options, ..VolumeConfig::default() },
-                hidden,
-                true,
-            )
-            .await?;
-        let trashed = Trashed { name: name.to_owned(), at_ms: now_ms(), cause: Cause::Filling };
-        self.change(&key, |record| record.trashed = Some(trashed)).await.map(|()| stored)
+        let stored = self.create_marked(config, hidden, true).await?;
+
+        let trashed = Trashed { stage: Stage::Filling, ..Trashed::new(name, purpose) };
+        self.change(&key, |record| record.trashed = Some(trashed)).await?;
+        Ok(stored)
     }
 
-    /// Notes that an entry has all its data.
+    /// Notes that an entry has all its data. Its day begins now.
     pub async fn finish_staging(&self, key: &str) -> Result<(), VolumeError> {
-        let staged = |old: Trashed| Trashed { at_ms: now_ms(), cause: Cause::Staged, ..old };
-        self.change(key, |record| record.trashed = record.trashed.take().map(staged)).await?;
+        let finish = |trashed: &mut Trashed| {
+            trashed.stage = Stage::Staged;
+            trashed.at_ms = now_ms();
+            trashed.counted_at = Some(boot_ms());
+        };
+        self.change(key, |record| record.trashed.iter_mut().for_each(finish)).await?;
+
         self.inner.changes.send_replace(());
         Ok(())
     }
 
-    /// Deletes what has expired at `now_ms`, and more, oldest first, while the disk has no room for `needed` bytes.
-    pub async fn expire_trash(
-        &self,
-        now_ms: u64,
-        needed: u64,
-        is_pinned: impl Fn(&str) -> bool,
-    ) -> Result<(), VolumeError> {
-        for entry in self.trash_entries() {
-            let key = &entry.stored.config.name;
-            let age = Duration::from_millis(now_ms.saturating_sub(entry.at_ms));
-            let gives_way = (!entry.is_staged || age > STAGED_GRACE) && self.is_short_of(needed);
-            if (age >= GRACE_PERIOD || gives_way) && !is_pinned(key) {
-                tracing::info!(
-                    volume = entry.name,
-                    is_disk_short = gives_way,
-                    "deleting a volume of the trash"
-                );
-                self.remove_marked(key).await?;
-            }
+    /// Measures the entries whose size is not known yet. That takes as long as listing their files.
+    pub async fn measure_trash(&self) {
+        for entry in self.trash_entries().into_iter().filter(|entry| entry.size.is_none()) {
+            let dir = entry.stored.dir.clone();
+            let Ok(Ok(usage)) = tokio::task::spawn_blocking(move || size::usage(&dir)).await else {
+                continue;
+            };
+
+            let size = Some(Size { bytes: usage.allocated_bytes, inodes: usage.inodes });
+            self.update_trashed(entry.key(), Durability::Volatile, |trashed| trashed.size = size).await;
         }
-        Ok(())
+    }
+
+    /// Writes the age of each entry to the disk, so that the next agent goes on counting from there.
+    pub async fn save_trash_ages(&self) {
+        let now = boot_ms();
+        for entry in self.trash_entries() {
+            let count = |trashed: &mut Trashed| {
+                trashed.kept_ms = trashed.age_ms(self.inner.opened_at, now);
+                trashed.counted_at = Some(now);
+            };
+            self.update_trashed(entry.key(), Durability::Synced, count).await;
+        }
+    }
+
+    /// If the write fails, the change holds until the agent ends.
+    async fn update_trashed(&self, key: &str, durability: Durability, update: impl FnOnce(&mut Trashed)) {
+        let Ok(entry) = self.entry(key) else { return };
+        let _work = entry.work.lock().await;
+        let Some(mut record) = entry.usable() else { return };
+        let Some(trashed) = &mut record.trashed else { return };
+
+        update(trashed);
+        if let Err(error) = self.store(key, &entry, record, durability).await {
+            tracing::debug!(key, %error, "cannot store the age or size of an entry of the trash");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: u64 = 3_600_000;
+
+    #[test]
+    fn the_age_of_an_entry_ignores_the_date_at_which_it_arrived() {
+        for at_ms in [0, now_ms(), now_ms() + 9000 * HOUR_MS] {
+            let trashed = Trashed { at_ms, counted_at: Some(HOUR_MS), ..Trashed::new("db", Origin::Removed) };
+            assert_eq!(trashed.age_ms(0, 3 * HOUR_MS), 2 * HOUR_MS);
+        }
+    }
+
+    #[test]
+    fn the_next_agent_counts_on_from_the_saved_age() {
+        let saved = Trashed { kept_ms: 20 * HOUR_MS, ..Trashed::new("db", Origin::Removed) };
+        let read: Trashed = serde_json::from_str(&serde_json::to_string(&saved).unwrap()).unwrap();
+
+        assert_eq!(read.age_ms(500 * HOUR_MS, 501 * HOUR_MS), 21 * HOUR_MS);
+    }
+
+    #[test]
+    fn older_agents_and_this_one_read_each_other_s_entries() {
+        let old: Trashed = serde_json::from_str(r#"{"name": "db", "at_ms": 5, "cause": "staged"}"#).unwrap();
+        assert_eq!((old.stage, old.origin, old.age_ms(7, 7)), (Stage::Staged, None, 0));
+
+        let new = serde_json::to_value(Trashed::new("db", Origin::ReplacedByRestore)).unwrap();
+        assert_eq!(new["cause"], "removed");
     }
 }

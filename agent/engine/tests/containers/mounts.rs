@@ -11,6 +11,11 @@ use testkit::wait::eventually;
 
 use crate::host::{IMAGE, command, log, on_a_host, run, script};
 
+#[expect(clippy::disallowed_methods, reason = "the tests stand in for a user")]
+fn asked() -> data_gate::Permit {
+    data_gate::Permit::for_command(data_gate::Command::Remove)
+}
+
 /// A directory beside the engine's, with a canary that nothing may change.
 struct Outside {
     dir: tempfile::TempDir,
@@ -168,7 +173,7 @@ fn anonymous_volumes_go_with_their_container_and_named_ones_stay() {
         };
         let (first, _) = run(&engine, config()).await;
         assert_eq!(engine.volumes().len(), 3);
-        let refused = engine.remove_volume("named", Removal::ToTrash).await.unwrap_err();
+        let refused = engine.remove_volume("named", Removal::ToTrash, asked()).await.unwrap_err();
         assert!(matches!(refused, EngineError::Volume(VolumeError::InUse { .. })), "{refused}");
         engine.remove_with_volumes(&first, false).await.unwrap();
         let (second, _) = run(&engine, config()).await;
@@ -179,12 +184,12 @@ fn anonymous_volumes_go_with_their_container_and_named_ones_stay() {
             .map(|found| (found.volume.anonymous, found.containers.is_empty()))
             .collect();
         assert_eq!(names.iter().filter(|(anonymous, unused)| *anonymous && *unused).count(), 2, "{names:?}");
-        assert_eq!(engine.prune_volumes(false, Removal::ToTrash).await.unwrap().len(), 2);
+        assert_eq!(engine.prune_volumes(false, Removal::ToTrash, asked()).await.unwrap().len(), 2);
         run(&engine, ContainerConfig { auto_remove: true, ..config() }).await;
         let is_alone =
             || engine.volumes().iter().all(|found| !found.volume.anonymous && found.containers.is_empty());
         eventually("its volumes go with it", async || is_alone()).await;
-        assert_eq!(engine.prune_volumes(true, Removal::ToTrash).await.unwrap(), ["named"]);
+        assert_eq!(engine.prune_volumes(true, Removal::ToTrash, asked()).await.unwrap(), ["named"]);
         engine.shutdown(true).await.unwrap();
     });
 }

@@ -91,17 +91,32 @@ impl Image {
     }
 
     /// Replaces the live data by a writable clone of a snapshot, durably.
+    #[expect(clippy::disallowed_methods, reason = "it is itself disallowed")]
     pub async fn promote(&self, name: &str) -> Result<(), Error> {
         if !self.snapshots().await?.iter().any(|known| known == name) {
             return Err(Error::Refused(format!("this node's copy has no complete snapshot {name}")));
         }
-        self.delete_subvolumes(&[self.live()]).await?;
+        self.delete_live().await?;
         // The call commits its transaction.
         self.clone_subvolume(&[], &self.snapshot_path(name), &self.live()).await
     }
 
-    /// Deletes those of these subvolumes that exist.
+    /// Deletes the live data, if there is any.
+    pub async fn delete_live(&self) -> Result<(), Error> {
+        self.delete_existing(&[self.live()]).await
+    }
+
+    /// Deletes temporary subvolumes that [`Image::snapshot_to`] has made. It refuses the live data and real snapshots.
     pub async fn delete_subvolumes(&self, paths: &[PathBuf]) -> Result<(), Error> {
+        for path in paths {
+            if path.starts_with(self.live()) || path.starts_with(self.snapshots_dir()) {
+                return Err(Error::Refused(format!("{} is not a temporary snapshot", path.display())));
+            }
+        }
+        self.delete_existing(paths).await
+    }
+
+    async fn delete_existing(&self, paths: &[PathBuf]) -> Result<(), Error> {
         let found: Vec<&PathBuf> = paths.iter().filter(|path| path.exists()).collect();
         if !found.is_empty() {
             BTRFS.command()?.args(["subvolume", "delete"]).args(found).output().await?;
@@ -110,6 +125,7 @@ impl Image {
     }
 
     /// Deletes all snapshots but those to be kept, and all that are not complete.
+    #[expect(clippy::disallowed_methods, reason = "it is itself disallowed")]
     pub async fn prune(&self, keep: impl Fn(&str) -> bool) -> Result<(), Error> {
         let mut kept = self.snapshots().await?;
         kept.retain(|name| keep(name));
@@ -120,9 +136,9 @@ impl Image {
         self.delete_snapshots(&names).await
     }
 
-    async fn delete_snapshots(&self, names: &[String]) -> Result<(), Error> {
-        self.delete_subvolumes(&names.iter().map(|name| self.snapshot_path(name)).collect::<Vec<_>>())
-            .await?;
+    /// Deletes those of these snapshots that exist.
+    pub async fn delete_snapshots(&self, names: &[String]) -> Result<(), Error> {
+        self.delete_existing(&names.iter().map(|name| self.snapshot_path(name)).collect::<Vec<_>>()).await?;
         for name in names {
             // Most have none.
             let _ = fs::remove_file(self.unsynced_marker(name));
@@ -184,6 +200,10 @@ impl Image {
     ///
     /// # Errors
     /// As [`Image::receive`].
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "it deletes only what has arrived of the snapshot that it receives"
+    )]
     pub async fn receive_from(&self, name: &str, stream: OwnedFd) -> Result<(), Error> {
         let partial = [name.to_owned()];
         self.delete_snapshots(&partial).await?;

@@ -1,4 +1,5 @@
 //! Images on the real kernel. Each test is a way in which a plain btrfs on a loop device loses data or gets stuck.
+#![expect(clippy::disallowed_methods, reason = "these tests are of the functions that delete")]
 
 use std::io::Write;
 use std::process::Command;

@@ -38,6 +38,11 @@ pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
             all.insert(*node, Arc::new(trash.clone()));
             all.retain(|node, trash| state.node(node).is_some() && **trash != Trash::default());
         }
+        ProtectionChange::Acts { node, acts } => {
+            let all = &mut next.protection_mut().acts;
+            all.entry(*node).or_default().record(acts, at);
+            all.retain(|node, _| state.node(node).is_some());
+        }
         ProtectionChange::FoundAt { to, secret } => {
             if let Some(policy) = &mut next.protection_mut().policy {
                 policy.backup.to.clone_from(to);

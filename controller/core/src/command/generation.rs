@@ -117,6 +117,8 @@ impl ProtectionChange {
     fn generation(&self) -> u32 {
         match self {
             Self::SetPolicy(_) => generation::PROTECTION,
+            // The leader asks `State::records(LASTING_RECORDS)` instead.
+            Self::Acts { .. } => 0,
             // The leader asks `State::records_disks` instead.
             Self::Restored { .. }
             | Self::RestoredOnNewHosts { .. }

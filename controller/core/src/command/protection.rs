@@ -6,6 +6,7 @@ use crate::{
     ids::{NodeId, ServiceId, TaskId},
     object::{
         NetworkAddress,
+        node_acts::DataAct,
         protection::{BackupPolicy, ClusterBackup, DiskVolume, Trash},
     },
 };
@@ -42,6 +43,8 @@ pub enum ProtectionChange {
         /// All of it.
         trash: Trash,
     },
+    /// What a node has done to the data of volumes, oldest first.
+    Acts { node: NodeId, acts: Vec<DataAct> },
     /// Starts, changes or ends the backups of the cluster.
     SetPolicy(Option<BackupPolicy>),
     /// One of them has ended.

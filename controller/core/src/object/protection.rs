@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::NodeId,
-    object::{File, Sealed},
+    object::{File, Sealed, node_acts::NodeActs},
     spec::Schedule,
     time::Timestamp,
 };
@@ -23,6 +23,9 @@ pub struct Protection {
     pub last_volume_id: u64,
     /// As the nodes have reported it.
     pub trash: BTreeMap<NodeId, Arc<Trash>>,
+    /// What the nodes have done to data.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub acts: BTreeMap<NodeId, NodeActs>,
     /// The options of volumes that may still be in a trash, by name.
     pub removed: BTreeMap<String, RemovedVolume>,
     /// Removed secrets that the backups of some volume still need, by name.

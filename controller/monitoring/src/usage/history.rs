@@ -134,7 +134,9 @@ impl History {
     fn has_room(&mut self) -> bool {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.directory);
         let error = match made.and_then(|()| disk::Room::on(&self.directory)) {
-            Ok(room) if room.free >= MIN_FREE_BYTES => return true,
+            Ok(room) if room.has(disk::Amount { bytes: MIN_FREE_BYTES, ..room.at(disk::Level::Last) }) => {
+                return true;
+            }
             Ok(_) => io::Error::other("the disk is almost full"),
             Err(error) => error,
         };

@@ -81,6 +81,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         name: name.clone(),
         size_bytes: known.as_ref().map_or(0, |volume| volume.size_bytes),
         is_wrapped: args.from_docker.is_some(),
+        expected_bytes: archive_bytes(&args),
         ..ImportVolumeRequest::default()
     };
     let (requests, waiting) = mpsc::channel(4);
@@ -88,8 +89,17 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let upload = Upload { requests, progress: Progress::start(name), sent_bytes: 0, expected_bytes: 0 };
     let (sent, stored) = tokio::join!(Box::pin(send(&args, upload)), client.import_volume(all));
     sent?;
-    rename::give_name(&there, &stored?.into_inner().key, name, args.replace, known.is_some()).await?;
+    rename::give_name_with_undo(&there, &stored?.into_inner().key, name, args.replace, known.is_some())
+        .await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// The size of the archive if it is a file, or 0. Its files take at least about as much.
+fn archive_bytes(args: &Args) -> u64 {
+    match &args.source {
+        Some(path) if args.from_docker.is_none() => path.metadata().map_or(0, |found| found.len()),
+        _ => 0,
+    }
 }
 
 async fn only_node(global: &Global) -> Result<String, CommandError> {

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use proto::v1::{RenameVolumeRequest, ReplaceVolumeRequest};
 
 use super::cluster;
+use super::undo::Undo;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
@@ -32,7 +33,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         None if super::means_cluster(global)? => return Err(unknown(&args.volume)),
         None => global.clone(),
     };
-    give_name(&there, &args.volume, &args.name, args.replace, source.or(target).is_some()).await?;
+    give_name_with_undo(&there, &args.volume, &args.name, args.replace, source.or(target).is_some()).await?;
     if let Some(source) = source.filter(|source| source.backup_at_ms != 0) {
         output::note(&format!("its backups so far stay in {}", source.repository));
     }
@@ -42,6 +43,24 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 pub(super) fn unknown(name: &str) -> CommandError {
     CommandError::new(Kind::NotFound, format!("the cluster does not know a volume {name}"))
         .hint("for a node's own volume, name that node with --node")
+}
+
+/// As [`give_name`], and prints how to get back what it replaces, even if a service then fails to start.
+pub(super) async fn give_name_with_undo(
+    there: &Global,
+    from: &str,
+    name: &str,
+    replace: bool,
+    is_of_cluster: bool,
+) -> Result<(), CommandError> {
+    if !replace {
+        return give_name(there, from, name, replace, is_of_cluster).await;
+    }
+
+    let undo = Undo::prepare(there, is_of_cluster && there.node.is_some()).await;
+    let outcome = give_name(there, from, name, replace, is_of_cluster).await;
+    undo.print(there, &[name.to_owned()]).await;
+    outcome
 }
 
 /// Names a volume or an entry of the trash on the node that `there` leads to, and prints the name.

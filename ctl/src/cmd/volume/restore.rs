@@ -146,6 +146,7 @@ pub(in crate::cmd) async fn in_place(
         dry_run: when.dry_run,
         ..request
     };
+    let undo = super::undo::Undo::prepare(global, true).await;
     let restored = crate::cmd::backup::client(global).await?.restore(request).await?.into_inner();
     output::warnings(&restored.warnings);
     crate::cmd::backup::print(global, &restored.backups);
@@ -155,10 +156,7 @@ pub(in crate::cmd) async fn in_place(
 
     if !when.dry_run {
         let names: Vec<String> = restored.backups.into_iter().map(|one| one.volume).collect();
-        output::note(&format!(
-            "what is replaced stays in the trash for a day:  ctl volume undelete {}",
-            names.join(" ")
-        ));
+        undo.print(global, &names).await;
         super::moving::wait_for_tasks(global, &mut cluster::client(global).await?, &names).await?;
     }
     Ok(ExitCode::SUCCESS)

@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use compose::STACK_LABEL;
+use proto::v1::trash_entry::Origin;
 use proto::v1::{DiskVolume, EmptyTrashRequest, ListNodesRequest, ListTrashRequest, TrashEntry};
 
+use super::undo::Undo;
 use super::{cluster, rename};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::output::{self, rows::volume::TrashRow, time};
+use crate::output::{self, rows::volume::TrashRow, rows::volume::trash_cause, time};
 
 /// Bring volumes back from the trash
 #[derive(Debug, clap::Args)]
 pub struct UndeleteArgs {
-    /// Volume names, or keys from `ctl volume trash`; a volume that has the name now goes to the trash in turn
+    /// Volume names, or keys from `ctl volume trash`; what has the name now goes to the trash, and repeating a name goes further back
     #[arg(required_unless_present = "stack")]
     volumes: Vec<String>,
     /// Bring back all volumes of this stack
@@ -102,25 +104,72 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
     if names.is_empty() {
         return Err(missing(&format!("of stack {}", args.stack.unwrap_or_default())));
     }
-    let newest = |name: &String| {
-        let rank = |found: &&Found| {
-            (found.volume.id, found.volume.epoch, found.volume.is_live, found.entry.removed_at_ms)
-        };
-        all.iter().filter(|found| found.is(name)).max_by_key(rank).ok_or_else(|| missing(name))
-    };
+
+    let entries: Vec<&TrashEntry> = all.iter().map(|found| &found.entry).collect();
+    let mut chosen: Vec<&Found> = Vec::new();
+    for name in names {
+        let found = &all[choose(&entries, name).ok_or_else(|| missing(name))?];
+        if let Some(other) = chosen.iter().find(|other| other.volume.name == found.volume.name) {
+            if other.entry.key == found.entry.key {
+                continue;
+            }
+            return Err(super::usage(format!(
+                "two of these entries are of volume {}; name only one",
+                found.volume.name
+            )));
+        }
+        chosen.push(found);
+    }
+
     let known = cluster::known_if_any(global).await?;
+    let undo = Undo::prepare(global, known.is_some()).await;
     let mut renamings = Vec::new();
-    for Found { there, entry, volume } in names.into_iter().map(newest).collect::<Result<Vec<_>, _>>()? {
+    for Found { there, entry, volume } in &chosen {
         let is_of_cluster = known
             .as_ref()
             .is_some_and(|known| volume.id != 0 || known.iter().any(|it| it.name == volume.name));
         let what = if volume.is_live { "" } else { "a copy, which may lack the last writes, " };
-        output::note(&format!("{}: {what}removed at {}", volume.name, time::rfc3339(entry.removed_at_ms)));
+        let at = time::rfc3339(entry.removed_at_ms);
+        output::note(&format!("{}: {what}{} at {at}", volume.name, trash_cause(entry)));
         renamings.push(rename::give_name(there, &entry.key, &volume.name, true, is_of_cluster));
     }
+
     // Together, so that no service runs for long on some old and some new data.
-    futures::future::join_all(renamings).await.into_iter().collect::<Result<(), _>>()?;
+    let outcomes = futures::future::join_all(renamings).await;
+    let names: Vec<String> = chosen.iter().map(|found| found.volume.name.clone()).collect();
+    undo.print(global, &names).await;
+
+    outcomes.into_iter().collect::<Result<(), _>>()?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// The index of the entry that `wanted` means: the one with that key, or the newest of the volume with that name.
+///
+/// What an earlier undelete has replaced is passed over while there is anything else. So each undelete goes one step
+/// further back, and does not swap the same two states for ever.
+fn choose(entries: &[&TrashEntry], wanted: &str) -> Option<usize> {
+    if let Some(index) = entries.iter().position(|entry| entry.key == wanted) {
+        return Some(index);
+    }
+
+    let mut candidates = Vec::new();
+    for (index, entry) in entries.iter().enumerate() {
+        if let Some(volume) = entry.volume.as_ref().filter(|volume| volume.name == wanted) {
+            candidates.push((index, *entry, volume));
+        }
+    }
+    let live = candidates.iter().filter(|(.., volume)| volume.is_live);
+    let newest_live = live.map(|(.., volume)| (volume.id, volume.epoch)).max();
+
+    let best = candidates.iter().max_by_key(|(_, entry, volume)| {
+        let state = (volume.id, volume.epoch);
+        let was_used = entry.origin() != Origin::Unused;
+        let is_superseded_copy = !volume.is_live && newest_live >= Some(state);
+        let is_step_back = entry.origin() != Origin::ReplacedByUndelete && !is_superseded_copy;
+        // The expiry orders entries even if the node's clock was set between them.
+        (was_used, is_step_back, state, volume.is_live, entry.expires_at_ms, entry.removed_at_ms)
+    });
+    best.map(|(index, ..)| *index)
 }
 
 pub(super) async fn purge(global: &Global, args: PurgeArgs) -> Result<ExitCode, CommandError> {
@@ -136,4 +185,55 @@ pub(super) async fn purge(global: &Global, args: PurgeArgs) -> Result<ExitCode, 
         output::line(&found.entry.key);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entry(key: &str, epoch: u64, origin: Origin) -> TrashEntry {
+        let is_live = !key.starts_with("copy");
+        let volume = DiskVolume { name: "db".to_owned(), id: 1, epoch, is_live, ..DiskVolume::default() };
+        TrashEntry {
+            key: key.to_owned(),
+            volume: Some(volume),
+            origin: origin.into(),
+            ..TrashEntry::default()
+        }
+    }
+
+    fn chosen<'a>(entries: &'a [TrashEntry], wanted: &str) -> Option<&'a str> {
+        let index = choose(&entries.iter().collect::<Vec<_>>(), wanted)?;
+        Some(&entries[index].key)
+    }
+
+    #[test]
+    fn repeated_undeletes_lead_back_past_two_restores() {
+        let today = entry("today", 1, Origin::ReplacedByRestore);
+        let after_two_restores = [today.clone(), entry("monday", 2, Origin::ReplacedByRestore)];
+        assert_eq!(chosen(&after_two_restores, "db"), Some("monday"));
+
+        let after_one_undo = [
+            today,
+            entry("tuesday", 3, Origin::ReplacedByUndelete),
+            entry("copy-of-monday", 2, Origin::Replaced),
+            entry("copy-of-tuesday", 3, Origin::Replaced),
+        ];
+        assert_eq!(chosen(&after_one_undo, "db"), Some("today"));
+        assert_eq!(chosen(&after_one_undo, "tuesday"), Some("tuesday"), "a key means its entry");
+        assert_eq!(chosen(&after_one_undo[1..], "db"), Some("tuesday"), "at last an undelete is undone");
+    }
+
+    #[test]
+    fn a_copy_is_taken_if_it_is_the_newest_state() {
+        let entries = [entry("old", 1, Origin::ReplacedByRestore), entry("copy", 2, Origin::Removed)];
+        assert_eq!(chosen(&entries, "db"), Some("copy"));
+    }
+
+    #[test]
+    fn data_that_was_never_used_comes_last() {
+        let entries = [entry("fetched", 9, Origin::Unused), entry("real", 1, Origin::ReplacedByUndelete)];
+        assert_eq!(chosen(&entries, "db"), Some("real"));
+        assert_eq!(chosen(&entries, "other"), None);
+    }
 }

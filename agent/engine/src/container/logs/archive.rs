@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use agent_base::now_ms;
 use agent_runtime::log::Layout;
-use disk::Room;
+use disk::{Level, Room};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -179,6 +179,9 @@ impl LogArchive {
 /// What the archive may take of a disk: a quarter of the room that everything else leaves, and nothing well before the
 /// node would refuse tasks.
 fn share_of(room: &Room, used: u64) -> u64 {
+    if room.available().inodes < room.at(Level::Short).inodes {
+        return 0;
+    }
     (room.free + used).saturating_sub((room.total / 25).min(2 << 30)) / 4
 }
 
@@ -297,7 +300,10 @@ mod tests {
 
     #[test]
     fn the_archive_shrinks_to_nothing_as_the_disk_fills() {
-        let share = |free: u64, used: u64| share_of(&Room { total: 1_000, free, last: free }, used);
+        let share = |free: u64, used: u64| share_of(&Room { total: 1_000, free, ..Room::default() }, used);
         assert_eq!([share(440, 0), share(340, 100), share(40, 100), share(30, 10)], [100, 100, 25, 0]);
+
+        let few_inodes = Room { total: 1_000, free: 900, last: 900, total_inodes: 1_000, free_inodes: 40 };
+        assert_eq!(share_of(&few_inodes, 100), 0);
     }
 }
