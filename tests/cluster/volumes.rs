@@ -12,9 +12,11 @@ mod moves;
 mod owners;
 mod plugins;
 mod recovery;
+mod short_disk;
 mod snapshots;
 mod sweep;
 mod transfers;
+mod undo;
 mod writer;
 
 use crate::app::{App, TASK, TIMEOUT, on_disks, on_nodes, rounds};

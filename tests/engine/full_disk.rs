@@ -2,6 +2,7 @@
 //! what lies on the disk can be removed by it.
 
 mod sweep;
+mod trash;
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -52,6 +52,27 @@ impl Disk {
         fill(&self.filler(), but);
     }
 
+    /// Fills or empties it until `df` says that so many bytes are available. Unlike [`Disk::fill`], it is never fuller
+    /// in between.
+    ///
+    /// # Panics
+    /// When it cannot have that much room.
+    pub fn leave(&self, bytes: u64) {
+        let file = File::options().create(true).truncate(false).write(true).open(self.filler());
+        let file = file.expect("it can be written to");
+        rustix::fs::syncfs(&file).expect("it is mounted");
+
+        let available = statvfs(&self.at).map_or(0, |disk| disk.f_bavail * disk.f_frsize);
+        let length = file.metadata().expect("it is open").len();
+        let wanted = (length + available).checked_sub(bytes).expect("the disk is large enough");
+        if wanted > length {
+            fallocate(&file, FallocateFlags::empty(), 0, wanted).expect("there is room");
+        } else {
+            file.set_len(wanted).expect("it gets shorter");
+        }
+        rustix::fs::syncfs(&file).expect("it is mounted");
+    }
+
     /// Traces a process, and fills the disk before the `at`-th write that it or its children make to it.
     ///
     /// # Panics

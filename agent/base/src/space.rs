@@ -81,7 +81,7 @@ impl fmt::Display for NoRoom {
 
         match self.needs {
             None => {
-                write!(f, "{what} was stopped: the disk has no space left but {floor} for running services")?
+                write!(f, "{what} was stopped: the disk has no space left but {floor} for running services")?;
             }
             Some(needs) if self.room.has(self.floor) => write!(
                 f,

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use agent_base::{now_ms, problems, space};
+use agent_engine::storage::tool;
 use agent_engine::volume::{self, Origin, VolumeError};
 use data_gate::Permit;
 use data_gate::node::{self, TRASH_PERIOD};
@@ -144,7 +145,10 @@ impl ClusterVolumes {
         if self.next_to_evict().is_none() {
             return Ok(());
         }
+
         self.0.engine.free_all_but_trash().await;
+        // Some file systems count deleted files as free only after a sync. If that fails, the disk is judged as it is.
+        let _ = tool::sync(self.store().root()).await;
         let Some((entry, permit)) = self.next_to_evict() else { return Ok(()) };
 
         self.store().delete(entry.key(), permit).await?;

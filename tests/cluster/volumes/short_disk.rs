@@ -1,0 +1,125 @@
+//! A node's disk runs short: caches go first and the trash last, and nothing that the cluster starts fills the disk.
+
+use std::path::Path;
+
+use itest::cluster::Cluster;
+use itest::disk::Disk;
+use itest::host::Lan;
+use itest::{programs, stand_ins, wait};
+
+use super::backups::file;
+use super::{App, TIMEOUT};
+
+/// About 260 MiB of it can be filled.
+const DISK_MIB: u64 = 300;
+
+/// Runs a test on the nodes `n0` and so on, of which `n0` has a small disk.
+fn on_small_disk(count: usize, test: impl FnOnce(&App<'_>, &Disk)) {
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = lan.hosts(count);
+    let disk = Disk::make(&dir.path().join("image"), &dir.path().join("n0"), DISK_MIB);
+    let cluster = Cluster::start(&hosts, dir.path());
+
+    let archive = dir.path().join("busybox.tar.gz");
+    std::fs::write(&archive, stand_ins::busybox()).expect("/tmp is writable");
+    for node in &cluster.nodes {
+        cluster.run(&format!("image import --node {} {} busybox", node.name, archive.display()));
+    }
+
+    let project = dir.path().join("laptop/app");
+    std::fs::create_dir_all(&project).expect("/tmp is writable");
+    let laptop = lan.host("laptop");
+    let laptop = cluster.client(&laptop, &dir.path().join("laptop"));
+    test(&App { cluster, lan: &lan, hosts: &hosts, laptop, project }, &disk);
+}
+
+#[test]
+fn a_restore_import_or_clone_that_would_fill_the_disk_leaves_the_service_and_its_data_alone() {
+    on_small_disk(1, |app, disk| {
+        app.write("keys", "RESTIC_PASSWORD=sesame");
+        app.deploy(&file(&format!("{{x-backup: {{to: {}/store, secret: keys}}}}", app.root().display())));
+        app.add_row("monday");
+        app.sh("app_db.1", "yes | head -c 30m >/data/table; sync");
+        app.ctl("volume backup app_data");
+        app.add_row("tuesday");
+
+        // It would fit, but what it replaces could not stay in the trash.
+        disk.leave(35 << 20);
+        app.refused(
+            "volume restore app_data",
+            "no room for the restore of volume app_data beside its current data",
+        );
+
+        disk.leave(20 << 20);
+        app.refused("volume clone app_data other", "no room for volume other");
+
+        // Nobody knows how large a compressed archive will get.
+        let pack = "head -c 60M /dev/zero | tr '\\0' x >table; tar czf large.tar.gz table";
+        programs::succeed(std::process::Command::new("sh").args(["-ec", pack]).current_dir(&app.project));
+        app.refused("volume import --replace app_data large.tar.gz", "the import of volume app_data beside");
+
+        app.add_row("wednesday");
+        assert_eq!(app.rows(), "monday tuesday wednesday");
+
+        disk.leave(100 << 20);
+        app.ctl("volume restore app_data");
+        assert_eq!(app.rows(), "monday");
+    });
+}
+
+#[test]
+fn the_trash_outlasts_builds_and_their_caches_and_its_eviction_is_a_finding() {
+    on_small_disk(1, |app, disk| {
+        app.deploy("services: {db: {<<: *task, volumes: ['data:/data']}}\nvolumes: {data: }");
+        app.sh("app_db.1", "yes | head -c 10m >/data/table; sync");
+        app.ctl("stack rm --volumes --force app");
+        let has_cache = || app.ctl("volume ls --quiet --node n0").contains("build-cache-");
+
+        app.write(
+            "Dockerfile",
+            "FROM busybox\nRUN --mount=type=cache,target=/cache yes | head -c 20m >/cache/all",
+        );
+        app.ctl("build --node n0 .");
+        assert!(has_cache());
+        disk.leave(1 << 20);
+        wait::until_true("the cache mount is deleted", || !has_cache());
+        assert!(app.ctl("volume trash").contains("app_data"));
+
+        let endless = "while head -c 1m /dev/zero >>/large; do sleep 0.02; done";
+        app.write("Dockerfile", format!("FROM busybox\nRUN {endless}"));
+        disk.leave(20 << 20);
+        app.refused("build --node n0 .", "ctl volume purge");
+        wait::until_true("the step is removed", || app.ctl("ps --all --quiet --node n0").is_empty());
+        assert!(app.ctl("volume trash").contains("app_data"));
+
+        disk.leave(1 << 20);
+        app.laptop.wait_for_output("status", "volume app_data was deleted from the trash of node n0 early");
+        assert!(!app.ctl("volume trash").contains("app_data"));
+        let events = app.ctl("events --cluster --since 1h --until 0s --filter event=evict");
+        assert!(events.contains("undo: only from a backup"), "{events}");
+    });
+}
+
+fn use_up_inodes(dir: &Path) {
+    std::fs::create_dir(dir).expect("the disk has room");
+    let mut number = 0;
+    while std::fs::File::create(dir.join(number.to_string())).is_ok() {
+        number += 1;
+    }
+}
+
+#[test]
+fn a_node_without_inodes_is_full_and_gets_no_tasks() {
+    on_small_disk(2, |app, _| {
+        use_up_inodes(&app.cluster.root().join("n0/sessions"));
+        app.laptop.wait_for_output("status", "the disk of node n0 is full");
+        app.laptop.wait_for_output("status", "running out of inodes");
+
+        app.deploy("services: {web: {<<: *task, deploy: {replicas: 2}}}");
+        wait::until("both tasks run on the other node", TIMEOUT, || {
+            let spread = app.cluster.spread("app_web");
+            if spread.get("n1") == Some(&2) { Ok(()) } else { Err(format!("{spread:?}")) }
+        });
+    });
+}

@@ -1,0 +1,57 @@
+//! The trash says what each entry is, and each command that replaces a volume prints the undo that leads back.
+
+use serde_json::Value;
+
+use super::backups::file;
+use super::{App, on_nodes};
+
+/// Runs a command that replaces a volume, and answers the undo that it prints.
+#[track_caller]
+fn undo_of(app: &App<'_>, line: &str) -> String {
+    let said = app.said(line);
+    let undo = said.lines().find_map(|line| line.split_once("  ctl volume undelete "));
+    format!("volume undelete {}", undo.unwrap_or_else(|| panic!("ctl {line} prints no undo: {said}")).1)
+}
+
+/// The row in `volume trash` of the entry that an undo names.
+#[track_caller]
+fn entry_of(app: &App<'_>, undo: &str) -> Value {
+    let rows: Vec<Value> =
+        serde_json::from_str(&app.ctl("volume trash --output json")).expect("it prints JSON");
+    let key = undo.rsplit(' ').next().unwrap_or_default();
+    rows.into_iter().find(|row| row["key"] == key).expect("the undo names an entry of the trash")
+}
+
+#[test]
+fn undos_lead_back_to_the_data_from_before_two_restores_or_an_import() {
+    on_nodes(1, |app| {
+        app.write("keys", "RESTIC_PASSWORD=sesame");
+        app.deploy(&file(&format!("{{x-backup: {{to: {}/store, secret: keys}}}}", app.root().display())));
+        app.add_row("monday");
+        app.ctl("volume backup app_data");
+        app.add_row("today");
+
+        let first = undo_of(app, "volume restore app_data");
+        app.add_row("between");
+        let second = undo_of(app, "volume restore app_data");
+        assert_ne!(first, second);
+        let entry = entry_of(app, &first);
+        assert_eq!(entry["cause"], "replaced by a restore");
+        assert!(entry["size_bytes"].as_u64().is_some_and(|bytes| bytes > 0), "{entry}");
+        app.laptop.wait_for_output("events --cluster --since 1h --until 0s --filter event=trash", &first);
+
+        let redo = undo_of(app, "volume undelete app_data");
+        assert_eq!(app.rows(), "monday between");
+        assert_eq!(entry_of(app, &redo)["cause"], "replaced by an undelete");
+        app.ctl("volume undelete app_data");
+        assert_eq!(app.rows(), "monday today");
+
+        app.ctl("volume export app_data data.tar");
+        app.add_row("later");
+        let undo = undo_of(app, "volume import --replace app_data data.tar");
+        assert_eq!(app.rows(), "monday today");
+        assert_eq!(entry_of(app, &undo)["cause"], "replaced by an import");
+        app.ctl(&undo);
+        assert_eq!(app.rows(), "monday today later");
+    });
+}
