@@ -91,6 +91,11 @@ pub enum Fault {
     /// The node's disk is too full for it.
     #[error(transparent)]
     NoRoom(#[from] Box<NoRoom>),
+    /// The node's disk cannot hold both a volume and the data that is to replace it.
+    #[error(
+        "{0}. To give up the current data instead, `ctl volume rm --now` it and let the deploy create it empty"
+    )]
+    NoRoomForBoth(Box<NoRoom>),
     /// The gate has not permitted an act on the volume of this name.
     #[error(
         "volume {0} may have data that exists nowhere else, so the node leaves it as it is; see `ctl volume inspect {0}`"

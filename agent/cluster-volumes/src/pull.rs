@@ -208,7 +208,7 @@ impl Remote {
     }
 
     /// Fetches those of the listed snapshots that are missing here.
-    pub(super) async fn fetch_snapshots(&self, stored: &Stored, opened: &OpenedVolume) -> Result<(), Fault> {
+    async fn fetch_snapshots(&self, stored: &Stored, opened: &OpenedVolume) -> Result<(), Fault> {
         if !opened.snapshots.iter().all(|name| snapshot_name::is_valid(name)) || opened.parent.contains('/') {
             return Err(Fault::refused("the other node named an invalid snapshot"));
         }
@@ -248,6 +248,36 @@ impl ClusterVolumes {
 
         let pass = async { Ok(mirror.pass(remote, opened.clock_ms, is_final).await?) };
         self.write_to_disk(target, needs, pass).await
+    }
+
+    /// Fetches the snapshots that `target` lacks. They pass through a file on the node's disk, which must have room for it.
+    pub(super) async fn fetch_snapshots(
+        &self,
+        remote: &Remote,
+        target: &Stored,
+        opened: &OpenedVolume,
+        is_final: bool,
+    ) -> Result<(), Fault> {
+        let fetch = Box::pin(remote.fetch_snapshots(target, opened));
+        let has_all = opened.snapshots.iter().all(|name| target.image.snapshot_path(name).exists());
+        // The last pass needs no file, and stopped tasks wait for it.
+        if is_final || has_all {
+            return fetch.await;
+        }
+
+        let spooled: u64 =
+            spools(&target.dir).filter_map(|(_, path)| Some(path.metadata().ok()?.len())).sum();
+        // Without a parent the figure counts all snapshots of the volume, and may be far too high.
+        let expected = if opened.parent.is_empty() { 0 } else { opened.expected_bytes };
+        let needs = Amount::bytes(expected.saturating_sub(spooled));
+        let fetched = self.write_to_disk(target, needs, fetch).await;
+
+        if matches!(fetched, Err(Fault::NoRoom(_))) {
+            for (_, spool) in spools(&target.dir) {
+                large_file::delete(&spool).await?;
+            }
+        }
+        fetched
     }
 
     pub(super) async fn dial(&self, node_id: &str, address: &str) -> Result<Client, Fault> {

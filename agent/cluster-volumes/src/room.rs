@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use agent_base::problems;
-use agent_base::space::Work;
+use agent_base::space::{NoRoom, Work};
 use agent_engine::snapshot::size::{self, Usage};
 use agent_engine::storage::image::RESERVE;
 use agent_engine::storage::restic::{self, Repository};
@@ -33,6 +33,10 @@ impl Purpose {
         let fills_trash = exists && origin != Origin::CopiedForExport;
         let beside = if fills_trash { " beside its current data" } else { "" };
         Self { what: format!("the {work} of volume {name}{beside}"), fills_trash }
+    }
+
+    fn refusal(&self, no_room: Box<NoRoom>) -> Fault {
+        if self.fills_trash { Fault::NoRoomForBoth(no_room) } else { Fault::NoRoom(no_room) }
     }
 }
 
@@ -87,7 +91,8 @@ impl ClusterVolumes {
         write: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
         let purpose = self.purpose(target);
-        self.0.engine.space().run(self.disk_work(&purpose, needs), Box::pin(write)).await?
+        let outcome = self.0.engine.space().run(self.disk_work(&purpose, needs), Box::pin(write)).await;
+        outcome.map_err(|no_room| purpose.refusal(no_room))?
     }
 
     /// Runs work that fills `target`. A volume with a size has its room already, so `needs` is awaited only for others.
@@ -132,7 +137,8 @@ impl ClusterVolumes {
     async fn admit_image(&self, stored: &Stored, size: u64) -> Result<(), Fault> {
         let purpose = self.purpose(stored);
         let needs = needs_of_image(stored.image.size(), size);
-        Ok(self.0.engine.space().admit(self.disk_work(&purpose, needs)).await?)
+        let admitted = self.0.engine.space().admit(self.disk_work(&purpose, needs)).await;
+        admitted.map_err(|no_room| purpose.refusal(no_room))
     }
 
     /// What a backup needs once it is restored; nothing if that cannot be learned, since the restore then says why.
@@ -159,10 +165,13 @@ impl ClusterVolumes {
         whole.minus(needs_of_copy(&target.data).await)
     }
 
-    /// Frees a short disk of its caches, and says so if it is the inodes that it lacks. A node calls it every few seconds.
-    pub fn check_disk(&self) {
+    /// Frees a short disk of its caches. A node calls it every few seconds.
+    pub fn relieve_disk(&self) {
         self.0.engine.relieve_disk();
+    }
 
+    /// Tells `ctl status` if it is inodes that the disk lacks, since `df` and `ctl system df` do not show that.
+    pub fn check_inodes(&self) {
         let dir = &self.0.engine.config().data_dir;
         let room = Room::on(dir).unwrap_or_default();
         if room.lacks(room.at(Level::Short)).inodes == 0 {

@@ -14,7 +14,6 @@ use agent_node::error::of_service_image;
 use agent_task::volume as rules;
 use agent_task::volume::{OnDisk, Step};
 use data_gate::{Permit, node};
-use disk::Amount;
 use proto::v1::volume_assignment::Role;
 use proto::v1::volume_report::Kind;
 use proto::v1::{MoveImage, OpenVolumesRequest, OpenedVolume, PeerNode, VolumeAssignment, VolumeReport};
@@ -361,15 +360,7 @@ impl ClusterVolumes {
             return self.fetch_files(remote, &stored, mirror, opened, is_final).await;
         }
 
-        // Snapshots pass through a file on the node's disk. Those of the last pass do not, and stopped tasks wait for them.
-        let has_all = opened.snapshots.iter().all(|name| stored.image.snapshot_path(name).exists());
-        let fetch = Box::pin(remote.fetch_snapshots(&stored, opened));
-        let fetched = if is_final || has_all {
-            fetch.await
-        } else {
-            self.write_to_disk(&stored, Amount::default(), fetch).await
-        };
-        match fetched {
+        match self.fetch_snapshots(remote, &stored, opened, is_final).await {
             Err(Fault::Storage(error)) if error.is_full() => {
                 return self.make_room(assigned, &stored, error).await;
             }

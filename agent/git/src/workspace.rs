@@ -117,7 +117,7 @@ impl Workspace {
     /// The bytes of the cache. Fails if the disk is nearly full.
     pub(crate) async fn size(&self) -> io::Result<u64> {
         let room = disk::Room::on(&self.path)?;
-        if room.free < MIN_FREE_BYTES || room.is_below(disk::Level::AboveTrash) {
+        if room.free < MIN_FREE_BYTES || room.is_below(disk::Level::Last) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let cache = self.cache();

@@ -169,12 +169,17 @@ async fn disk_changes(session: &Session, known: u32) {
     let mut seen = known;
     loop {
         tokio::time::sleep(DISK).await;
-        if let Some(volumes) = &session.duties.volumes {
-            volumes.check_disk();
-        }
         let before = std::mem::replace(&mut seen, host::disk_percent(&session.node.data_dir));
         if seen == before && seen != known {
             return;
+        }
+
+        if let Some(volumes) = &session.duties.volumes {
+            volumes.relieve_disk();
+            // It explains the finding about the disk, so it waits until the controllers know how full that is.
+            if seen == known {
+                volumes.check_inodes();
+            }
         }
     }
 }
