@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_base::now_ms;
-use agent_engine::storage::{image, restic, rsync};
+use agent_engine::storage::{Error, image, restic, rsync};
 use agent_engine::volume::{Role, Stored};
 use data_gate::{Command, Permit, node};
 use proto::v1::volume_data_server::VolumeData;
