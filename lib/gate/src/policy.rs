@@ -89,6 +89,7 @@ impl Policy {
 
     /// What the policy does, when, and how to undo it.
     #[must_use]
+    #[expect(clippy::too_many_lines, reason = "it is the one table of all policies")]
     pub fn describe(self) -> Description {
         match self {
             // Decided by a node.
