@@ -12,6 +12,7 @@ mod moves;
 mod owners;
 mod plugins;
 mod recovery;
+mod repositories;
 mod short_disk;
 mod snapshots;
 mod sweep;

@@ -264,21 +264,15 @@ impl VolumeData for ClusterVolumes {
     }
 
     async fn list_backups(&self, request: Request<v1::ListBackupsRequest>) -> Reply<v1::ListBackupsResponse> {
-        let (assigned, _) = self.held(&request.get_ref().volume).await?;
-        let all = self.backups_of(&assigned, false).await?.list().await.map_err(Fault::from)?;
-        let backups = all.iter().map(super::repository::shown);
-        Ok(Response::new(v1::ListBackupsResponse { backups: backups.collect() }))
+        let backups = Box::pin(self.list_all_backups(&request.get_ref().volume)).await?;
+        Ok(Response::new(v1::ListBackupsResponse { backups }))
     }
 
     async fn verify_backups(
         &self,
         request: Request<v1::VerifyBackupsRequest>,
     ) -> Reply<v1::VerifyBackupsResponse> {
-        let name = &request.get_ref().volume;
-        let (assigned, _) = self.held(name).await?;
-        // restic wants the repository for itself.
-        let _alone = self.remember(name, |memory| std::sync::Arc::clone(&memory.backup)).lock_owned().await;
-        self.backups_of(&assigned, false).await?.verify().await.map_err(Fault::from)?;
+        Box::pin(self.verify_all_backups(&request.get_ref().volume)).await?;
         Ok(Response::new(v1::VerifyBackupsResponse {}))
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use agent_base::now_ms;
 use agent_engine::storage::Error;
+use agent_engine::storage::restic::{Backup, NewBackup, Repository};
 use agent_node::error::describe;
 use container_spec::mount::cluster::MAX_SIZE;
 use proto::v1::node_backups_server::NodeBackups;
@@ -14,7 +15,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::repository::{clean_up, shown};
+use super::repository::retention::Finished;
+use super::repository::shown;
 use super::{ClusterVolumes, Fault, POLL};
 
 const MAX_STATE_BYTES: usize = 2 << 30;
@@ -40,6 +42,16 @@ impl Coordinator {
 
 fn made(name: String) -> v1::Snapshot {
     v1::Snapshot { name, created_at_ms: now_ms(), ..v1::Snapshot::default() }
+}
+
+/// What is noted about the next backup of the cluster's state or images.
+async fn next_backup(
+    repository: &Repository,
+    owner: String,
+    settings: &v1::AssignedBackup,
+) -> Result<NewBackup, Error> {
+    let follows_ms = repository.list().await?.last().map_or(0, Backup::order_ms);
+    Ok(NewBackup { owner, follows_ms, is_incomplete: settings.is_incomplete, ..NewBackup::default() })
 }
 
 impl ClusterVolumes {
@@ -72,26 +84,34 @@ impl ClusterVolumes {
         agent_engine::storage::restic::check_host()
             .await
             .map_err(|error| Fault::interrupted(error.to_string()))?;
-        let mut repository = self.repository_of(&request.repository.unwrap_or_default())?;
+        let settings = request.repository.unwrap_or_default();
+
+        let mut repository = self.repository_of(&settings)?;
+        let mut report = None;
         if request.create {
-            repository = repository.open(true).await?;
+            let opened = Box::pin(self.open_or_create(&settings)).await?;
+            repository = opened.0;
+            report = Some(opened.1);
         } else if !repository.find().await? {
             return Ok(v1::OpenRepositoryResponse::default());
         }
-        Ok(v1::OpenRepositoryResponse {
-            exists: true,
-            backups: repository.list().await?.iter().map(shown).collect(),
-        })
+
+        let backups = repository.list().await?.iter().map(shown).collect();
+        Ok(v1::OpenRepositoryResponse { exists: true, backups, report })
     }
 
     async fn change_key(&self, request: v1::ChangeRepositoryKeyRequest) -> Result<bool, Fault> {
         let settings = request.repository.unwrap_or_default();
         let mut old = self.repository_of(&settings)?;
         let new = self.repository_of(&v1::AssignedBackup { secret: request.new_secret, ..settings })?;
-        match old.find().await? {
-            false => return Ok(false),
-            true if request.remove_old => old.remove_key(&new).await?,
-            true => old.add_key(&new).await?,
+        if !old.find().await? {
+            return Ok(false);
+        }
+
+        if request.remove_old {
+            old.remove_key(&new).await?;
+        } else {
+            old.add_key(&new).await?;
         }
         Ok(true)
     }
@@ -108,44 +128,63 @@ impl ClusterVolumes {
                 MAX_STATE_BYTES >> 30
             )));
         }
+
         let settings = repository.unwrap_or_default();
-        let repository = self.repository_of(&settings)?.open(true).await?;
-        let owner = format!("cluster-{cluster_id}");
+        let repository = self.open_for_backup("", &settings).await?;
+        let new = next_backup(&repository, format!("cluster-{cluster_id}"), &settings).await?;
         let write = |mut pipe: std::io::PipeWriter| async move {
             let written = tokio::task::spawn_blocking(move || pipe.write_all(&data)).await;
             written
                 .unwrap_or_else(|error| Err(error.into()))
                 .map_err(Error::host("write to", "restic".as_ref()))
         };
-        let id = repository.back_up_stream(&owner, write).await?;
-        clean_up(&repository, &owner, &settings).await;
+        let id = repository.back_up_stream(&new, write).await?;
+
+        self.clean_up_cluster(&repository, &settings, &new.owner, &id).await;
         Ok(id)
     }
 
     async fn save_images(&self, request: v1::BackUpImagesRequest) -> Result<String, Fault> {
         let v1::BackUpImagesRequest { repository, distributed, pushed } = request;
         let settings = repository.unwrap_or_default();
-        let repository = self.repository_of(&settings)?.open(true).await?;
         let owner = format!("node-{}", self.identity()?.node_id);
         if distributed.is_empty() && pushed.is_empty() {
-            clean_up(&repository, &owner, &settings).await;
+            let repository = self.repository_of(&settings)?.open().await?;
+            self.clean_up_cluster(&repository, &settings, &owner, "").await;
             return Ok(String::new());
         }
+
+        let repository = self.open_for_backup("", &settings).await?;
+        let new = next_backup(&repository, owner, &settings).await?;
         let images = self.0.engine.images();
         let write = |pipe| async move {
             images.back_up(distributed, pushed, pipe).await.map_err(|error| Error::Refused(describe(&error)))
         };
-        Ok(repository.back_up_stream(&owner, write).await?)
+        Ok(repository.back_up_stream(&new, write).await?)
+    }
+
+    async fn clean_up_cluster(
+        &self,
+        repository: &Repository,
+        settings: &v1::AssignedBackup,
+        owner: &str,
+        id: &str,
+    ) {
+        self.clean_up(Finished { volume: "", settings, repository, owner, id, earlier: &[] }).await;
     }
 
     async fn load_images(&self, request: v1::RestoreImagesRequest) -> Result<(), Fault> {
-        let repository = self.repository_of(&request.repository.unwrap_or_default())?.open(false).await?;
-        let (restic, archive) = repository.read_stream(&request.backup)?;
-        let stored = self.0.engine.images().restore(archive).await.map_err(|error| describe(&error));
-        match (stored, restic.finish().await) {
-            (Err(here), Err(there)) => Err(Fault::refused(format!("{here}; {there}"))),
-            (stored, read) => stored.map_err(Fault::refused).and(read.map_err(Fault::from)),
-        }
+        let repository = self.repository_of(&request.repository.unwrap_or_default())?.open().await?;
+        let (restic, archive) = repository.read_stream(&request.backup).await?;
+
+        let load = async {
+            let stored = self.0.engine.images().restore(archive).await.map_err(|error| describe(&error));
+            match (stored, restic.finish().await) {
+                (Err(here), Err(there)) => Err(Fault::refused(format!("{here}; {there}"))),
+                (stored, read) => stored.map_err(Fault::refused).and(read.map_err(Fault::from)),
+            }
+        };
+        repository.while_answering(Box::pin(load)).await?
     }
 }
 

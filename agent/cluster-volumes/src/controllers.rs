@@ -58,7 +58,8 @@ impl ClusterVolumes {
     pub(super) async fn report(&self, mut reports: Vec<VolumeReport>) {
         loop {
             let began = boot_ms();
-            let request = ReportVolumesRequest { reports: reports.clone() };
+            let request =
+                ReportVolumesRequest { reports: reports.clone(), ..ReportVolumesRequest::default() };
             match self.call(TIMEOUT, async move |mut client| client.report_volumes(request).await).await {
                 Ok(_) => return,
                 Err(error) => debug!(%error, "cannot report about volumes yet"),

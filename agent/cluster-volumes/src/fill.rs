@@ -85,7 +85,7 @@ impl ClusterVolumes {
             let (assigned, source) = self.held(&origin.volume).await?;
             return self.using(&assigned, self.clone_into(&source, &origin.snapshot, stored, data)).await;
         }
-        let repository = self.repository(&origin.repository, &origin.secret, secret)?.open(false).await?;
+        let repository = self.repository(&origin.repository, &origin.secret, secret)?.open().await?;
 
         let needs = self.needs_of_backup(&repository, origin);
         let restore =

@@ -6,7 +6,7 @@
 //! controllers ◄── reports, lease renewals
 //! ```
 //!
-//! Nothing is stored here but the engine's mark on each volume, so an agent that was killed goes on from what it finds.
+//! Nothing is stored here but the engine's mark on each volume and the hooks that backups owe, so an agent that was killed goes on from what it finds.
 #![forbid(unsafe_code)]
 
 mod api;
@@ -267,6 +267,7 @@ impl ClusterVolumes {
                 self.keep_workers(),
                 self.keep_leases(),
                 self.recover_container_moves(),
+                self.resume_backup_hooks(),
                 self.store().save_services(),
                 self.keep_trash(),
                 self.measure_trash(),

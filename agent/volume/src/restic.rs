@@ -1,5 +1,6 @@
 //! Backups, as plain restic repositories. Each backup holds one directory, `data`, so that its owner and mode are kept.
 
+mod folder;
 mod open;
 mod size;
 
@@ -7,9 +8,12 @@ use std::io::{PipeReader, PipeWriter};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use container_spec::mount::backup::{Keys, Retention};
+use container_spec::mount::backup::{Keys, ORDER_TAG, PASSWORD};
+use data_gate::{Act, Permit};
 use serde::Deserialize;
+use tokio::io::AsyncReadExt as _;
 
+pub use self::open::Sighting;
 use crate::Error;
 use crate::rsync::WRITER;
 use crate::tool::{RESTIC, Run, Running};
@@ -18,8 +22,14 @@ use crate::tool::{RESTIC, Run, Running};
 const DRAFT: &str = "draft";
 /// Marks the backups of a volume that went on from earlier data.
 const RESTORED: &str = "restored";
+/// Marks the state and the images of a cluster's backup from which something is missing.
+const INCOMPLETE: &str = "incomplete";
 /// Before the time, in milliseconds, that the backups of several volumes share.
 const INSTANT: &str = "instant=";
+/// restic's exit code when files have vanished while it read them.
+const FILES_VANISHED: i32 = 3;
+/// So many backups are deleted by one run of restic, whose command line has a limit.
+const MAX_DELETED_AT_ONCE: usize = 5000;
 
 /// Whether this host has the program.
 pub fn is_installed() -> bool {
@@ -70,12 +80,30 @@ impl Backup {
 
     /// The time that it shares with backups of other volumes.
     pub fn instant_ms(&self) -> Option<u64> {
-        self.tags.iter().find_map(|tag| tag.strip_prefix(INSTANT)?.parse().ok())
+        self.number_after(INSTANT)
+    }
+
+    /// Sorts backups as they were made, also where a clock was wrong.
+    pub fn order_ms(&self) -> u64 {
+        self.number_after(ORDER_TAG).unwrap_or_else(|| self.created_at_ms())
     }
 
     /// Whether its volume went on from earlier data, and did not start empty.
     pub fn is_restored(&self) -> bool {
-        self.tags.iter().any(|tag| tag == RESTORED)
+        self.has_tag(RESTORED)
+    }
+
+    /// Whether nothing was known to be missing when it was made.
+    pub fn is_complete(&self) -> bool {
+        !self.has_tag(INCOMPLETE)
+    }
+
+    fn has_tag(&self, wanted: &str) -> bool {
+        self.tags.iter().any(|tag| tag == wanted)
+    }
+
+    fn number_after(&self, prefix: &str) -> Option<u64> {
+        self.tags.iter().find_map(|tag| tag.strip_prefix(prefix)?.parse().ok())
     }
 }
 
@@ -90,8 +118,37 @@ pub struct NewBackup {
     pub is_draft: bool,
     /// As [`Backup::is_restored`].
     pub is_restored: bool,
+    /// The opposite of [`Backup::is_complete`].
+    pub is_incomplete: bool,
     /// As [`Backup::instant_ms`].
     pub instant_ms: Option<u64>,
+    /// The highest [`Backup::order_ms`] of the backups that it follows.
+    pub follows_ms: u64,
+}
+
+impl NewBackup {
+    fn tags(&self, now_ms: u64) -> Vec<String> {
+        let mut tags = vec![format!("{ORDER_TAG}{}", now_ms.max(self.follows_ms.saturating_add(1)))];
+        for (applies, tag) in
+            [(self.is_draft, DRAFT), (self.is_restored, RESTORED), (self.is_incomplete, INCOMPLETE)]
+        {
+            if applies {
+                tags.push(tag.to_owned());
+            }
+        }
+        if let Some(at) = self.instant_ms {
+            tags.push(format!("{INSTANT}{at}"));
+        }
+        tags
+    }
+
+    /// The beginning of restic's command line.
+    fn arguments(&self) -> Vec<String> {
+        let mut arguments =
+            ["backup", "--quiet", "--json", "--host", &self.owner].map(str::to_owned).to_vec();
+        arguments.extend(self.tags(agent_base::now_ms()).iter().map(|tag| format!("--tag={tag}")));
+        arguments
+    }
 }
 
 /// A repository, and the keys to it.
@@ -110,15 +167,28 @@ fn create_private(directory: &Path) -> Result<(), Error> {
         .map_err(Error::host("create", directory))
 }
 
-/// The ID of the backup that a program makes.
-async fn backup_id(mut running: Running, tolerated: &[i32]) -> Result<String, Error> {
-    let mut printed = String::new();
-    let read = tokio::io::AsyncReadExt::read_to_string(&mut running.stdout(), &mut printed).await;
-    read.map_err(Error::host("read the output of", Path::new("restic")))?;
-    running.finish_with(tolerated).await?;
+/// The ID of the new backup, from what `restic backup --json` printed.
+fn backup_id(printed: &str) -> String {
     let summary: serde_json::Value =
         serde_json::from_str(printed.lines().last().unwrap_or_default()).unwrap_or_default();
-    Ok(summary["snapshot_id"].as_str().unwrap_or_default().chars().take(8).collect())
+    summary["snapshot_id"].as_str().unwrap_or_default().chars().take(8).collect()
+}
+
+/// What `restic snapshots --json` printed, oldest first.
+fn parse_list(printed: &str) -> Result<Vec<Backup>, Error> {
+    let listed = serde_json::from_str::<Option<Vec<Backup>>>(printed)
+        .map_err(|error| Error::Tool { program: "restic", said: error.to_string() })?;
+
+    let mut all = listed.unwrap_or_default();
+    all.sort_by_cached_key(Backup::order_ms);
+    Ok(all)
+}
+
+fn check_permit(permit: Permit, act: Act) -> Result<(), Error> {
+    if permit.act() != act {
+        return Err(Error::Refused(format!("{permit:?} does not allow {act:?} in a repository")));
+    }
+    Ok(())
 }
 
 impl Repository {
@@ -129,6 +199,17 @@ impl Repository {
         Ok(Self { location: location.to_owned(), keys, cache })
     }
 
+    /// Its folder, or its address in S3.
+    pub fn location(&self) -> &str {
+        &self.location
+    }
+
+    /// `None` for S3. The folder may be on a share that hangs, so only [`folder::call`] may touch it.
+    fn folder(&self) -> Option<&Path> {
+        Some(Path::new(&self.location)).filter(|path| path.is_absolute())
+    }
+
+    /// A command line for [`Repository::start`] or [`Repository::run`].
     fn restic(&self) -> Result<Run, Error> {
         let mut run = sandbox()?.arg("--repo").arg(&self.location);
         // On a full disk there may be no room for it.
@@ -136,129 +217,131 @@ impl Repository {
             Ok(()) => run.writable(&self.cache, "/.cache").arg("--cache-dir=/.cache"),
             Err(_) => run.arg("--no-cache"),
         };
-        let folder = Path::new(&self.location);
-        if folder.is_absolute() && folder.exists() {
+        if let Some(folder) = self.folder() {
             run = run.writable(folder, folder);
         }
-        run.command.envs(&self.keys.store).env(container_spec::mount::backup::PASSWORD, &self.keys.password);
+
+        run.command.envs(&self.keys.store).env(PASSWORD, &self.keys.password);
         Ok(run)
     }
 
-    /// Backs up the directory `data` in `parent`, and answers the backup's ID.
-    ///
-    /// # Errors
-    /// restic's.
-    pub async fn back_up(&self, parent: &Path, new: &NewBackup) -> Result<String, Error> {
-        let restic = self
-            .restic()?
-            .read_only(&parent.join("data"), "/.volume/data")
-            .within("/.volume")
-            .args(["backup", "--quiet", "--json", "--host", &new.owner]);
+    /// Starts restic. Setting up its sandbox opens the folder.
+    async fn start(&self, restic: Run) -> Result<Running, Error> {
+        match self.folder() {
+            Some(folder) => folder::call(folder, move |_| restic.spawn()).await?,
+            None => restic.spawn(),
+        }
+    }
 
+    /// Runs restic to its end, and returns what it printed. Its exit code may also be one of `tolerated`.
+    async fn run(&self, restic: Run, tolerated: &[i32]) -> Result<String, Error> {
+        self.finish(self.start(restic).await?, tolerated).await
+    }
+
+    async fn finish(&self, mut running: Running, tolerated: &[i32]) -> Result<String, Error> {
+        let finished = async move {
+            let mut printed = Vec::new();
+            let read = running.stdout().read_to_end(&mut printed).await;
+            read.map_err(Error::host("read the output of", Path::new("restic")))?;
+            running.finish_with(tolerated).await?;
+            Ok(String::from_utf8_lossy(&printed).into_owned())
+        };
+        self.while_answering(Box::pin(finished)).await?
+    }
+
+    /// Does `work`, and gives it up if the repository's folder stops answering. Slow work is not given up.
+    pub async fn while_answering<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+        let Some(folder) = self.folder() else { return Ok(work.await) };
+        tokio::select! {
+            done = work => Ok(done),
+            error = folder::stops_answering(folder) => Err(error),
+        }
+    }
+
+    /// Backs up the directory `data` in `parent`, and returns the backup's ID.
+    pub async fn back_up(&self, parent: &Path, new: &NewBackup) -> Result<String, Error> {
         // Left to itself, restic may build on the draft of an interrupted backup, which lacks changes that no ctime tells of.
-        let restic =
-            restic.arg(new.parent.as_ref().map_or("--force".to_owned(), |id| format!("--parent={id}")));
-        let tags = [
-            new.is_draft.then(|| DRAFT.to_owned()),
-            new.is_restored.then(|| RESTORED.to_owned()),
-            new.instant_ms.map(|at| format!("{INSTANT}{at}")),
-        ];
-        let running =
-            restic.args(tags.iter().flatten().map(|tag| format!("--tag={tag}"))).arg("data").spawn()?;
-        // 3: files vanished meanwhile.
-        backup_id(running, if new.is_draft { &[3] } else { &[] }).await
+        let base = new.parent.as_ref().map_or("--force".to_owned(), |id| format!("--parent={id}"));
+        let restic = self.restic()?.read_only(&parent.join("data"), "/.volume/data").within("/.volume");
+        let restic = restic.args(new.arguments()).arg(base).arg("data");
+
+        let tolerated: &[i32] = if new.is_draft { &[FILES_VANISHED] } else { &[] };
+        Ok(backup_id(&self.run(restic, tolerated).await?))
     }
 
     /// Backs up what `write` writes, as the file `data`. If that fails, there is no backup.
-    ///
-    /// # Errors
-    /// restic's, or that of `write`.
     pub async fn back_up_stream<F: Future<Output = Result<(), Error>>>(
         &self,
-        owner: &str,
+        new: &NewBackup,
         write: impl FnOnce(PipeWriter) -> F,
     ) -> Result<String, Error> {
         let ends = std::io::pipe().and_then(|(reader, writer)| Ok((reader, writer.try_clone()?, writer)));
         // While this end is open, restic does not take a part for the whole.
         let (reader, held_open, writer) = ends.map_err(Error::host("create a pipe for", &self.cache))?;
-        let restic = self.restic()?.args([
-            "backup",
-            "--quiet",
-            "--json",
-            "--stdin",
-            "--stdin-filename=data",
-            "--host",
-            owner,
-        ]);
-        let mut saved = std::pin::pin!(backup_id(restic.stdin(reader).spawn()?, &[]));
+
+        let restic = self.restic()?.args(new.arguments()).args(["--stdin", "--stdin-filename=data"]);
+        let running = self.start(restic.stdin(reader)).await?;
+        let mut saved = Box::pin(self.finish(running, &[]));
         tokio::select! {
             biased;
-            failed = &mut saved => return failed,
+            ended = &mut saved => return Ok(backup_id(&ended?)),
             written = write(writer) => written?,
         }
+
         drop(held_open);
-        saved.await
+        Ok(backup_id(&saved.await?))
     }
 
-    /// Starts to read a backup of [`Repository::back_up_stream`].
-    pub fn read_stream(&self, id: &str) -> Result<(Running, PipeReader), Error> {
+    /// Starts to read a backup of [`Repository::back_up_stream`]. Read it within [`Repository::while_answering`].
+    pub async fn read_stream(&self, id: &str) -> Result<(Running, PipeReader), Error> {
         let (reader, writer) = std::io::pipe().map_err(Error::host("create a pipe for", &self.cache))?;
-        Ok((
-            self.restic()?
-                .args(["dump", "--quiet", "--no-lock", "--", id, "/data"])
-                .stdout(writer)
-                .spawn()?,
-            reader,
-        ))
+        let restic = self.restic()?.args(["dump", "--quiet", "--no-lock", "--", id, "/data"]);
+        Ok((self.start(restic.stdout(writer)).await?, reader))
     }
 
-    async fn all(&self) -> Result<Vec<Backup>, Error> {
-        let printed = self.restic()?.args(["snapshots", "--no-lock", "--json"]).output().await?;
-        let listed = serde_json::from_str::<Option<Vec<Backup>>>(&printed);
-        let mut all = listed
-            .map_err(|error| Error::Tool { program: "restic", said: error.to_string() })?
-            .unwrap_or_default();
-        all.sort_by_key(Backup::created_at_ms);
-        Ok(all)
+    async fn list_with_drafts(&self) -> Result<Vec<Backup>, Error> {
+        parse_list(&self.run(self.restic()?.args(["snapshots", "--no-lock", "--json"]), &[]).await?)
     }
 
     /// Its backups, oldest first.
-    ///
-    /// # Errors
-    /// restic's.
     pub async fn list(&self) -> Result<Vec<Backup>, Error> {
-        Ok(self
-            .all()
-            .await?
-            .into_iter()
-            .filter(|backup| !backup.tags.iter().any(|tag| tag == DRAFT))
-            .collect())
+        let mut all = self.list_with_drafts().await?;
+        all.retain(|backup| !backup.has_tag(DRAFT));
+        Ok(all)
     }
 
-    /// Deletes the drafts of `owner`, and those of its backups that are not to be kept. Others' backups always stay.
-    ///
-    /// # Errors
-    /// restic's.
-    pub async fn forget(&self, owner: &str, keep: Option<Retention>) -> Result<(), Error> {
-        let is_draft = |backup: &Backup| backup.owner == owner && backup.tags.iter().any(|tag| tag == DRAFT);
+    /// Deletes the drafts of `owner`, which are no backups, and returns its backups, oldest first.
+    pub async fn drop_drafts(&self, owner: &str) -> Result<Vec<Backup>, Error> {
+        let mut own = self.list_with_drafts().await?;
+        own.retain(|backup| backup.owner == owner);
+
         let drafts: Vec<String> =
-            self.all().await?.into_iter().filter(is_draft).map(|backup| backup.id).collect();
-        if !drafts.is_empty() {
-            self.restic()?.args(["forget", "--quiet"]).args(drafts).output().await?;
+            own.extract_if(.., |backup| backup.has_tag(DRAFT)).map(|draft| draft.id).collect();
+        self.forget(&drafts).await?;
+        Ok(own)
+    }
+
+    /// Deletes backups for good. Their space is free after [`Repository::prune`].
+    pub async fn delete(&self, permit: Permit, ids: &[String]) -> Result<(), Error> {
+        check_permit(permit, Act::Delete)?;
+        self.forget(ids).await
+    }
+
+    async fn forget(&self, ids: &[String]) -> Result<(), Error> {
+        for some in ids.chunks(MAX_DELETED_AT_ONCE) {
+            self.run(self.restic()?.args(["forget", "--quiet"]).args(some), &[]).await?;
         }
-        let policy = match keep {
-            Some(Retention::Last(count)) => format!("--keep-last={count}"),
-            Some(Retention::Hours(hours)) => format!("--keep-within={hours}h"),
-            None => return Ok(()),
-        };
-        let forget =
-            self.restic()?.args(["forget", "--quiet", "--prune", "--group-by=host", "--host", owner]);
-        forget.arg(policy).output().await.map(drop)
+        Ok(())
+    }
+
+    /// Frees the space of data that is in no backup any more.
+    pub async fn prune(&self) -> Result<(), Error> {
+        self.run(self.restic()?.args(["prune", "--quiet"]), &[]).await.map(drop)
     }
 
     /// Reads and checks all its data.
     pub async fn verify(&self) -> Result<(), Error> {
-        self.restic()?.args(["check", "--quiet", "--read-data"]).output().await.map(drop)
+        self.run(self.restic()?.args(["check", "--quiet", "--read-data"]), &[]).await.map(drop)
     }
 
     /// Restores a backup as the directory `data` in `parent`. An empty `id` means the latest.
@@ -290,12 +373,12 @@ impl Repository {
             "--target",
         ]);
         create_private(parent)?;
-        restore
-            .writable(parent, "/.volume")
-            .arg("/.volume")
-            .args(keeps_holes().await.then_some("--sparse"))
-            .output()
-            .await?;
+        let mut restore = restore.writable(parent, "/.volume").arg("/.volume");
+        if keeps_holes().await {
+            restore = restore.arg("--sparse");
+        }
+
+        self.run(restore, &[]).await?;
         crate::tool::sync(parent).await
     }
 }
@@ -304,4 +387,31 @@ impl Repository {
 pub async fn keeps_holes() -> bool {
     let help = async { RESTIC.command()?.args(["restore", "--help"]).output().await };
     help.await.is_ok_and(|help| help.contains("--sparse"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_sorts_after_one_that_was_made_while_the_clock_was_ahead() {
+        let ahead = r#"{"short_id": "ahead", "time": "2030-01-01T00:00:00Z", "hostname": "h"}"#;
+        let follows_ms = parse_list(&format!("[{ahead}]")).unwrap()[0].order_ms();
+
+        let tags = NewBackup { follows_ms, is_incomplete: true, ..NewBackup::default() }.tags(1000);
+        let next = serde_json::json!({"short_id": "next", "time": "2027-01-01T00:00:00Z", "hostname": "h", "tags": tags});
+        let all = parse_list(&format!("[{next}, {ahead}]")).unwrap();
+
+        assert_eq!([&all[0].id, &all[1].id], ["ahead", "next"]);
+        assert!(all[1].created_at_ms() < all[0].created_at_ms());
+        assert!(all[0].is_complete() && !all[1].is_complete());
+    }
+
+    #[tokio::test]
+    async fn the_permit_to_create_a_repository_deletes_no_backup() {
+        let repository = Repository::new("/nowhere", b"RESTIC_PASSWORD=x", PathBuf::new()).unwrap();
+        let permit = data_gate::backups::create_repository(false, &[]).unwrap();
+        let error = repository.delete(permit, &["4f0c21ab".to_owned()]).await.unwrap_err();
+        assert!(error.to_string().contains("does not allow Delete"), "{error}");
+    }
 }

@@ -1,11 +1,17 @@
 //! What the schedule of a job means: an expression as cron has it, in a time zone. Only the leader works out times, and
 //! writes them down, since the rules of time zones differ from one version of this program to the next.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use container_spec::ParseError;
-use controller_core::{Change, Command, Schedule, State, Timestamp};
+use controller_core::{Change, Command, Schedule, ServiceId, State, Timestamp};
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
+
+/// A run that was due within this time may just have happened, by the clock of another leader.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(600);
 
 /// Checks that there is such a time.
 pub fn check(schedule: &Schedule) -> Result<(), ParseError> {
@@ -23,6 +29,23 @@ pub fn date(state: &State, command: &mut Command, now: Timestamp) {
         let schedule = state.service(service).and_then(|service| service.spec.schedule.as_ref());
         *next = schedule.and_then(|schedule| after(schedule, now)).unwrap_or(Timestamp(u64::MAX));
     }
+}
+
+/// The jobs that would skip runs, because their next run was worked out by a clock that was ahead. Each with that time.
+pub fn misdated(state: &State, now: Timestamp) -> BTreeMap<ServiceId, Timestamp> {
+    let mut jobs = BTreeMap::new();
+    for service in state.services() {
+        if let (Some(schedule), Some(next)) = (&service.spec.schedule, service.next_run)
+            && skips_runs(schedule, next, now)
+        {
+            jobs.insert(service.id, next);
+        }
+    }
+    jobs
+}
+
+fn skips_runs(schedule: &Schedule, next: Timestamp, now: Timestamp) -> bool {
+    after(schedule, now.plus(CLOCK_TOLERANCE)).is_some_and(|due| due < next)
 }
 
 /// The first time after this one; `None` if there is none.
@@ -84,6 +107,16 @@ mod tests {
         assert_eq!(next("0 3 * * * in Europe/Berlin", "2026-07-22T00:00:00Z"), "2026-07-22T01:00:00Z");
         // That night the clocks go from two to three.
         assert_eq!(next("30 2 * * * in Europe/Berlin", "2026-03-28T12:00:00Z"), "2026-03-29T01:00:00Z");
+    }
+
+    #[test]
+    fn a_next_run_from_a_clock_that_was_ahead_is_noticed_and_a_small_step_back_is_not() {
+        let minute = |count: u64| Timestamp(count * 60_000);
+        let hourly = schedule("0 * * * *");
+        assert!(skips_runs(&hourly, minute(21 * 60), minute(30)));
+        assert!(!skips_runs(&hourly, minute(60), minute(30)));
+        // It has run at one o'clock, and this clock is two minutes behind.
+        assert!(!skips_runs(&hourly, minute(120), minute(58)));
     }
 
     #[test]

@@ -92,6 +92,16 @@ impl Control {
         self.leading
     }
 
+    /// Says by how much the `now` of further steps is ahead of the [`crate::clocks::Calendar`].
+    pub fn set_clock_lead(&mut self, lead: Duration) {
+        self.pass.clock_lead = lead;
+    }
+
+    /// Has the next runs of these jobs worked out again, unless they have changed meanwhile.
+    pub fn reschedule(&mut self, misdated: std::collections::BTreeMap<crate::ids::ServiceId, Timestamp>) {
+        self.pass.reschedule(misdated);
+    }
+
     /// Takes one input in and says what is to be done about everything known by now.
     pub fn step(&mut self, state: &State, input: Input, now: Timestamp, ids: &mut Ids) -> Vec<Command> {
         self.take(state, input, now);

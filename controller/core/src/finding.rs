@@ -17,6 +17,7 @@ pub const CHECKS: [&str; 37] = [
     "many-nodes-down",
     "node-down",
     "controller-down",
+    "clock",
     "node-address",
     "network-path",
     "node-setup",

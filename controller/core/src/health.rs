@@ -20,6 +20,7 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     let mut report = Report { state, observed, now, findings: Vec::new(), stranded: BTreeMap::new() };
     services::check(&mut report);
     health::check(&mut report);
+    crate::clocks::check(&mut report);
     crate::network::health::check(&mut report);
     crate::routes::health::check(&mut report);
     crate::volume::health::check(&mut report);

@@ -3,6 +3,7 @@
 //! They follow from the command and the State around it, so every controller has the same ones at the same positions.
 //! A rollout is one event when it begins and one when it ends, however many tasks it replaces.
 
+mod backups;
 mod git;
 mod hosts;
 mod node_acts;
@@ -128,6 +129,7 @@ pub fn apply(state: &mut State, command: &Command, records: &mut Vec<Record>) ->
     new.extend(services::records(&before, state, inner, &changes));
     new.extend(git::record(state, inner));
     new.extend(acts);
+    new.extend(backups::record(state, inner));
     new.extend(ending.iter().filter_map(|id| services::task_end(state, id)));
     let user = user(&before, command);
     records.extend(new.into_iter().zip(0..).map(|(record, offset)| Record {

@@ -24,6 +24,7 @@ pub mod alerts;
 pub mod apply;
 pub mod assign;
 pub mod check;
+pub mod clocks;
 pub mod command;
 pub mod control;
 pub mod convergence;

@@ -25,6 +25,7 @@ use std::time::Duration;
 use controller_base::calendar;
 use controller_base::clock::clock;
 use controller_consensus::store::{ProposeError, Store};
+use controller_core::clocks::Calendar;
 use controller_core::command::TaskStatus;
 use controller_core::{Clock, Command, Control, Ids, Input, NodeId, TaskId};
 use futures::StreamExt;
@@ -36,6 +37,8 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 /// How often time passes for the core.
 const TICK: Duration = Duration::from_millis(100);
+/// How often the next runs of jobs are compared with their schedules.
+const CALENDAR_CHECK: Duration = Duration::from_secs(10);
 /// For each status that was taken, the next reports wait this long for others.
 const DELAY_PER_STATUS: Duration = Duration::from_millis(2);
 /// The longest that a report waits for others.
@@ -78,6 +81,8 @@ pub fn run(store: Store, seed: u64) -> (LeaderHandle, impl Future<Output = ()> +
         control: Control::new(),
         ids: Ids::new(seed),
         clock: Clock::default(),
+        calendar: Calendar::default(),
+        calendar_checked_at: Instant::now(),
         began: Instant::now(),
         inbox: Arc::clone(&inbox),
         proposals: FuturesUnordered::new(),
@@ -90,6 +95,8 @@ struct Loop {
     control: Control,
     ids: Ids,
     clock: Clock,
+    calendar: Calendar,
+    calendar_checked_at: Instant,
     /// Where the part of the clock begins that nobody can set.
     began: Instant,
     inbox: Arc<Inbox>,
@@ -151,6 +158,7 @@ impl Loop {
         if !leading {
             self.inbox.reports.lock().clear();
         }
+        self.calendar = Calendar::default();
         self.step(if leading { Input::BecameLeader } else { Input::LostLeadership });
     }
 
@@ -173,13 +181,22 @@ impl Loop {
 
     fn step(&mut self, input: Input) {
         let state = self.store.state();
-        let now = self.clock.read(clock(), self.began.elapsed(), state.time());
+        let wall = clock();
+        let now = self.clock.read(wall, self.began.elapsed(), state.time());
+
+        let calendar_now = self.calendar.read(&state, now, wall);
+        self.control.set_clock_lead(now.since(calendar_now));
+        if self.control.is_leading() && self.calendar_checked_at.elapsed() >= CALENDAR_CHECK {
+            self.calendar_checked_at = Instant::now();
+            self.control.reschedule(calendar::misdated(&state, calendar_now));
+        }
+
         let heard = std::mem::take(&mut *self.inbox.heard.lock());
         for node in heard {
             self.control.take(&state, Input::Heartbeat { node }, now);
         }
         for mut command in self.control.step(&state, input, now, &mut self.ids) {
-            calendar::date(&state, &mut command, now);
+            calendar::date(&state, &mut command, calendar_now);
             self.propose(command);
         }
     }

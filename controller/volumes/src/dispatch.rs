@@ -36,6 +36,7 @@ impl LastSent {
         }
         let mut told = crate::convert::volume_assignments(state, node);
         told.volumes.iter_mut().for_each(|volume| lend(ca, state, volume));
+        protection::known::add_to_volumes(&mut told.volumes, ca, state, node);
         (told != self.volumes).then(|| {
             self.volumes.clone_from(&told);
             // Only now: no two grants are equal.
@@ -84,12 +85,21 @@ impl VolumeReports for Context {
         request: Request<v1::ReportVolumesRequest>,
     ) -> Reply<v1::ReportVolumesResponse> {
         let node = known_node(&self.store, request.extensions())?;
-        let reports = crate::convert::volume_reports(request.into_inner().reports).map_err(ApiError::from)?;
+        let request = request.into_inner();
+        protection::known::record(self, node, request.repositories).await?;
+
+        let has_backups =
+            request.reports.iter().any(|report| report.kind() == v1::volume_report::Kind::BackedUp);
+        let reports = crate::convert::volume_reports(request.reports).map_err(ApiError::from)?;
         let command =
             Command::ChangeVolume { change: Box::new(VolumeChange::Report { node, reports }), at: clock() };
         // What is no news is not written.
         if try_apply(&mut self.store.state(), &command).is_ok_and(|events| !events.is_empty()) {
             self.store.propose_checked(command).await.map_err(ApiError::from)?;
+        }
+        // Before the backup counts as done, since the volume may be renamed next.
+        if has_backups {
+            protection::record(self, ProtectionChange::LearnBackups).await?;
         }
         Ok(Response::new(v1::ReportVolumesResponse {}))
     }

@@ -6,11 +6,14 @@
 //! DESTINATION/VOLUME      as with x-backup
 //! ```
 
+pub(crate) mod catalog;
 pub(crate) mod choose;
 pub(crate) mod cluster;
+pub(crate) mod known;
 pub(crate) mod node;
 mod recover;
 pub(crate) mod restore;
+pub(crate) mod schedule;
 pub(crate) mod together;
 
 use std::time::Duration;
@@ -22,17 +25,16 @@ use controller_base::clock::clock;
 use controller_ca::{Ca, CaError, file_value};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::volume::protection;
+pub use controller_core::volume::protection::repositories::{IMAGES_REPOSITORY, STATE_REPOSITORY};
 use controller_core::{Command, Sealed, State, try_apply};
 use proto::v1;
 
 use crate::Context;
 
-/// No volume's name begins with an underscore.
-pub const STATE_REPOSITORY: &str = "_cluster";
-/// The restic repository of built and pushed images.
-pub const IMAGES_REPOSITORY: &str = "_images";
 const PURPOSE: &str = "keys of the cluster's backups";
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Between two checks of the records about backups.
+const RECORDS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs while this controller leads. Returns when the store has ended.
 pub(crate) async fn run(context: Context) {
@@ -47,8 +49,21 @@ pub(crate) async fn run(context: Context) {
         };
         tokio::select! {
             () = work => {}
+            () = keep_records(&context) => {}
             _ = status.wait_for(|status| !status.leading) => {}
         }
+    }
+}
+
+/// Takes over the backups of older releases, and corrects what a wrong clock has left. No backup holds this up.
+async fn keep_records(context: &Context) {
+    loop {
+        for change in [ProtectionChange::LearnBackups, ProtectionChange::CorrectFutureTimes] {
+            if let Err(error) = record(context, change).await {
+                tracing::debug!(%error, "cannot update the records about backups yet");
+            }
+        }
+        tokio::time::sleep(RECORDS_INTERVAL).await;
     }
 }
 

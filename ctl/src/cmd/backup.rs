@@ -5,6 +5,7 @@ mod list;
 mod restore;
 mod schedule;
 mod selection;
+mod start_over;
 mod verify;
 
 use std::process::ExitCode;
@@ -41,6 +42,7 @@ pub enum Command {
     Status,
     /// Change the password of the cluster's backups, or of a volume's
     Password(schedule::PasswordArgs),
+    StartOver(start_over::Args),
 }
 
 /// Performs the command.
@@ -54,6 +56,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Disable => Box::pin(schedule::disable(global)).await?,
         Command::Status => Box::pin(schedule::status(global)).await?,
         Command::Password(args) => Box::pin(schedule::change_password(global, args)).await?,
+        Command::StartOver(args) => Box::pin(start_over::run(global, args)).await?,
     }
     Ok(ExitCode::SUCCESS)
 }

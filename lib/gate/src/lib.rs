@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+pub mod backups;
 mod command;
 pub mod jobs;
 #[cfg(test)]

@@ -30,6 +30,8 @@ pub enum Policy {
     BuildCache,
 
     // Decided when a backup is made.
+    /// A volume or the cluster is backed up to a destination for the first time.
+    FirstBackup,
     /// A backup is older than those that `keep` asks for.
     BackupRetention,
 
@@ -77,6 +79,7 @@ impl Policy {
         Self::PreviewLeftovers,
         Self::BuildCache,
         // Decided when a backup is made.
+        Self::FirstBackup,
         Self::BackupRetention,
         // Decided by the controllers.
         Self::Failover,
@@ -161,11 +164,17 @@ impl Policy {
             },
 
             // Decided when a backup is made.
+            Self::FirstBackup => Description {
+                act: Act::StartEmpty,
+                what: "an empty repository for backups is created",
+                when: "there has never been one in that place, and the backups that were made to the same folder or bucket before are still there",
+                undo: "if it is in the wrong place, mount the right one and run `ctl backup start-over`",
+            },
             Self::BackupRetention => Description {
                 act: Act::Delete,
                 what: "an old backup is deleted",
-                when: "there are as many newer good backups as `keep` asks for",
-                undo: "not possible",
+                when: "there are as many newer complete backups as `keep` asks for, counting one for each interval; the last complete backup always stays",
+                undo: "not possible; without `keep`, all backups stay",
             },
 
             // Decided by the controllers.

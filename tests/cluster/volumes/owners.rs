@@ -24,7 +24,12 @@ fn a_second_stack_neither_runs_on_a_volume_nor_changes_its_backups() {
         deploy_says(app, "analytics", &reader, "it belongs to stack app");
         assert_eq!(app.volume("pg")["options"], serde_json::json!({}));
 
-        deploy_says(app, "app", &with_backups(app, "name: pg", "6m"), "deleting backups after 186d");
+        deploy_says(
+            app,
+            "app",
+            &with_backups(app, "name: pg", "6m"),
+            "deleting backups after 6 months (186d)",
+        );
         let first = app.ctl("volume backup pg");
         app.refused("deploy --yes -p a-preview", "as service app_db of stack app");
 

@@ -41,6 +41,11 @@ impl Engine {
         self.duties.execs.exec_resize(exec, size).await
     }
 
+    /// Kills a quiet exec with all its descendants, unless it has ended, and forgets it.
+    pub async fn exec_end(&self, exec: &str) {
+        self.duties.execs.exec_end(exec).await;
+    }
+
     /// Sends it a signal, by number.
     pub async fn exec_kill(&self, exec: &str, signal: i32) -> Result<(), EngineError> {
         self.duties.execs.exec_kill(exec, signal).await

@@ -1,17 +1,20 @@
-//! Opens a repository, tells why it cannot be opened, and changes its password.
+//! Opens or creates a repository, tells why it cannot be opened, and changes its password.
 
 use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
 use container_spec::mount::backup::PASSWORD;
+use data_gate::{Act, Permit};
 use rustix::fs::FsWord;
+use tokio::io::AsyncReadExt as _;
 
-use super::Repository;
+use super::{Repository, check_permit, create_private, folder};
 use crate::Error;
 
 /// restic itself tries an unreachable store for many minutes.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+const READ_CONFIG: [&str; 4] = ["cat", "config", "--no-lock", "--quiet"];
 const TMPFS_MAGIC: FsWord = 0x0102_1994;
 const OVERLAYFS_MAGIC: FsWord = 0x794c_7630;
 
@@ -43,18 +46,68 @@ fn is_volatile(path: &Path) -> bool {
     found.is_some_and(|found| [TMPFS_MAGIC, OVERLAYFS_MAGIC].contains(&found.f_type))
 }
 
+/// The ID in what `restic cat config` printed.
+fn parse_id(printed: &str) -> Result<String, Error> {
+    let config: serde_json::Value = serde_json::from_str(printed).unwrap_or_default();
+    match config["id"].as_str() {
+        Some(id) => Ok(id.to_owned()),
+        None => Err(Error::Tool { program: "restic", said: "the repository's config has no ID".to_owned() }),
+    }
+}
+
+/// What is in the place of a repository that may have another password or other keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Sighting {
+    /// A repository with this ID.
+    Opened(String),
+    /// A repository with another password.
+    Locked,
+    /// The store does not tell with these keys.
+    Denied,
+    /// No repository.
+    Missing,
+}
+
 impl Repository {
-    /// Runs a short command. The inner error is what restic said.
-    async fn probe(&self, command: &str) -> Result<Result<(), String>, Error> {
-        let running = self.restic()?.arg(command).spawn()?;
+    /// Runs a short command, and returns what it printed. The inner error is what restic said.
+    async fn probe(&self, arguments: &[&str]) -> Result<Result<String, String>, Error> {
+        let mut running = self.start(self.restic()?.args(arguments)).await?;
         let mut said = running.said();
         let is_final = |said: &String| said.contains("retrying") && verdict(said).is_some();
-        tokio::select! {
-            ended = running.finish() => if ended.is_ok() { return Ok(Ok(())) },
-            Ok(()) = async { said.wait_for(is_final).await.map(drop) } => {}
-            () = tokio::time::sleep(OPEN_TIMEOUT) => {}
+        let succeeded = async move {
+            let mut printed = String::new();
+            running.stdout().read_to_string(&mut printed).await.ok()?;
+            running.finish().await.ok()?;
+            Some(printed)
+        };
+
+        let printed = tokio::select! {
+            printed = succeeded => printed,
+            Ok(()) = async { said.wait_for(is_final).await.map(drop) } => None,
+            () = tokio::time::sleep(OPEN_TIMEOUT) => None,
+        };
+        Ok(printed.ok_or_else(|| said.borrow().clone()))
+    }
+
+    /// As [`Repository::probe`], with each reading of the secret's password until one opens the repository.
+    async fn probe_passwords(&mut self, arguments: &[&str]) -> Result<Result<String, String>, Error> {
+        let others = self.keys.password_with_comment.take().into_iter().chain([self.keys.derived_password()]);
+
+        let mut outcome = self.probe(arguments).await?;
+        for other in others {
+            if !outcome.as_ref().is_err_and(|said| verdict(said) == Some(Verdict::WrongPassword)) {
+                break;
+            }
+            self.keys.password = other;
+            outcome = self.probe(arguments).await?;
         }
-        Ok(Err(said.borrow().clone()))
+        Ok(outcome)
+    }
+
+    async fn lacks_folder(&self) -> Result<bool, Error> {
+        let Some(folder) = self.folder() else { return Ok(false) };
+        let exists = folder::call(folder, Path::try_exists).await?;
+        Ok(!exists.map_err(Error::host("examine", folder))?)
     }
 
     fn failure(&self, said: &str) -> Error {
@@ -76,51 +129,77 @@ impl Repository {
     /// # Errors
     /// [`Error::Interrupted`] when the store cannot be reached; [`Error::Refused`] when a key or the password is wrong.
     pub async fn find(&mut self) -> Result<bool, Error> {
-        if self.location.starts_with('/') && !Path::new(&self.location).exists() {
+        if self.lacks_folder().await? {
             return Ok(false);
         }
-        let mut others =
-            self.keys.password_with_comment.take().into_iter().chain([self.keys.derived_password()]);
-        while let Err(said) = self.probe("unlock").await? {
-            match verdict(&said) {
-                Some(Verdict::Missing) => return Ok(false),
-                Some(Verdict::WrongPassword) if let Some(other) = others.next() => self.keys.password = other,
-                _ => return Err(self.failure(&said)),
-            }
+        match self.probe_passwords(&["unlock"]).await? {
+            Ok(_) => Ok(true),
+            Err(said) if verdict(&said) == Some(Verdict::Missing) => Ok(false),
+            Err(said) => Err(self.failure(&said)),
         }
-        Ok(true)
     }
 
-    /// As [`Repository::find`], for one that must exist. With `create`, a missing one is created.
-    ///
-    /// # Errors
-    /// Also when it is missing, or would not outlive a restart.
-    pub async fn open(mut self, create: bool) -> Result<Self, Error> {
-        let location = self.location.clone();
-        let is_folder = location.starts_with('/');
-        // The cache is beside the volumes.
-        if create && is_folder && is_volatile(Path::new(&location)) && !is_volatile(&self.cache) {
+    /// As [`Repository::find`], for one that must exist.
+    pub async fn open(mut self) -> Result<Self, Error> {
+        if self.find().await? {
+            return Ok(self);
+        }
+
+        let location = &self.location;
+        if self.folder().is_some() {
             return Err(Error::Refused(format!(
-                "backups in {location} would be lost at a restart: it is in memory, or in the agent's own container; \
-                 choose a folder on a disk, or S3"
+                "this node has no backups in {location}; mount that folder if it is a share, or use the node that made them"
             )));
         }
-        match self.find().await? {
-            true => {}
-            false if create => {
-                if is_folder {
-                    super::create_private(Path::new(&location))?;
-                }
-                self.probe("init").await?.map_err(|said| self.failure(&said))?;
-            }
-            false if is_folder => {
-                return Err(Error::Refused(format!(
-                    "this node has no folder {location}; backups to a folder stay on the node that made them"
-                )));
-            }
-            false => return Err(Error::Refused(format!("{location} has no backups"))),
+        Err(Error::Refused(format!("{location} has no backups")))
+    }
+
+    /// restic's ID of a repository that was found. A copy of its files has the same one.
+    pub async fn id(&self) -> Result<String, Error> {
+        parse_id(&self.probe(&READ_CONFIG).await?.map_err(|said| self.failure(&said))?)
+    }
+
+    /// Looks for another repository with the keys of this one, and changes nothing there.
+    pub async fn look_at(&self, location: &str) -> Result<Sighting, Error> {
+        let mut other = Self { location: location.to_owned(), ..self.clone() };
+        if other.lacks_folder().await? {
+            return Ok(Sighting::Missing);
         }
-        Ok(self)
+
+        match other.probe_passwords(&READ_CONFIG).await? {
+            Ok(printed) => Ok(Sighting::Opened(parse_id(&printed)?)),
+            Err(said) => match verdict(&said) {
+                Some(Verdict::WrongPassword) => Ok(Sighting::Locked),
+                Some(Verdict::Denied) => Ok(Sighting::Denied),
+                Some(Verdict::Missing) => Ok(Sighting::Missing),
+                None => Err(self.failure(&said)),
+            },
+        }
+    }
+
+    /// Fails if backups in it would not outlive a restart.
+    pub async fn check_durable(&self) -> Result<(), Error> {
+        let Some(folder) = self.folder() else { return Ok(()) };
+
+        // The cache is beside the volumes.
+        if folder::call(folder, is_volatile).await? && !is_volatile(&self.cache) {
+            return Err(Error::Refused(format!(
+                "backups in {} would be lost at a restart: it is in memory, or in the agent's own container; \
+                 choose a folder on a disk, or S3",
+                self.location
+            )));
+        }
+        Ok(())
+    }
+
+    /// Creates it, empty.
+    pub async fn create(&self, permit: Permit) -> Result<(), Error> {
+        check_permit(permit, Act::StartEmpty)?;
+
+        if let Some(folder) = self.folder() {
+            folder::call(folder, create_private).await??;
+        }
+        self.probe(&["init"]).await?.map(drop).map_err(|said| self.failure(&said))
     }
 
     /// Lets the password of `new` open it too.
@@ -128,18 +207,14 @@ impl Repository {
     /// # Errors
     /// restic's.
     pub async fn add_key(&self, new: &Self) -> Result<(), Error> {
-        if new.probe("unlock").await?.is_ok() {
+        if new.probe(&["unlock"]).await?.is_ok() {
             return Ok(());
         }
         let filled = std::io::pipe()
             .and_then(|(reader, mut writer)| writer.write_all(new.keys.password.as_bytes()).map(|()| reader));
         let password = filled.map_err(Error::host("create a pipe for", &self.cache))?;
-        self.restic()?
-            .args(["key", "add", "--new-password-file=/dev/stdin"])
-            .stdin(password)
-            .output()
-            .await
-            .map(drop)
+        let add = self.restic()?.args(["key", "add", "--new-password-file=/dev/stdin"]);
+        self.run(add.stdin(password), &[]).await.map(drop)
     }
 
     /// Removes the key of its password, by means of `new`.
@@ -147,10 +222,10 @@ impl Repository {
     /// # Errors
     /// restic's.
     pub async fn remove_key(&self, new: &Self) -> Result<(), Error> {
-        let listed = self.restic()?.args(["key", "list", "--json"]).output().await?;
+        let listed = self.run(self.restic()?.args(["key", "list", "--json"]), &[]).await?;
         let keys: Vec<serde_json::Value> = serde_json::from_str(&listed).unwrap_or_default();
         let own = keys.iter().find(|key| key["current"] == true).and_then(|key| key["id"].as_str());
-        new.restic()?.args(["key", "remove"]).args(own).output().await.map(drop)
+        new.run(new.restic()?.args(["key", "remove"]).args(own), &[]).await.map(drop)
     }
 }
 

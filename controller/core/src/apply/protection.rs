@@ -9,16 +9,17 @@ use super::carry_out;
 use crate::command::Change;
 use crate::command::protection::{Inventory, ProtectionChange, RunningTask};
 use crate::event::Event;
+use crate::generation::LASTING_RECORDS;
 use crate::ids::{NodeId, TaskId};
 use crate::membership::node;
-use crate::object::protection::{BackupPolicy, Recovery, Trash};
+use crate::object::protection::{BackupPolicy, ClusterBackup, Recovery, Trash};
 use crate::object::volume::{BackupStatus, Transition};
 use crate::object::{Attempts, Desired, Task, TaskState, Volume};
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::cluster;
 use crate::volume::cluster::apply::{LiveData, disks, forget, retire};
-use crate::volume::protection::{self, update_recovery};
+use crate::volume::protection::{self, future, places, repositories, update_recovery};
 
 /// What is no news changes nothing, and has no event.
 pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp) -> Vec<Event> {
@@ -44,23 +45,29 @@ pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
             all.retain(|node, _| state.node(node).is_some());
         }
         ProtectionChange::FoundAt { to, secret } => {
+            if let Some(old) = &state.protection.policy {
+                places::move_destination(&mut next, old.backup.destination(), to.trim_end_matches('/'));
+            }
             if let Some(policy) = &mut next.protection_mut().policy {
                 policy.backup.to.clone_from(to);
                 policy.secret = secret.clone();
             }
         }
         ProtectionChange::SetPolicy(policy) => set_policy(&mut next, policy.clone(), at),
-        ProtectionChange::BackedUp(backup) => {
-            let protection = next.protection_mut();
-            if let Some(policy) = protection.policy.as_mut().filter(|policy| policy.backup.to == backup.to) {
-                protection.last_backup = Some(backup.clone());
-                policy.keep_all_until.take_if(|until| *until <= at);
-            }
-        }
+        ProtectionChange::BackedUp(backup) => backed_up(&mut next, backup, at),
         ProtectionChange::ImagesRestored => update_recovery(&mut next, |recovery| recovery.images.clear()),
         ProtectionChange::RecoveryFailed(error) => {
             update_recovery(&mut next, |recovery| recovery.error.clone_from(error));
         }
+        ProtectionChange::StartOver { destination } => repositories::start_over(&mut next, destination),
+        // An older controller would stop at one of the remaining changes.
+        _ if !state.records(LASTING_RECORDS) => {}
+        ProtectionChange::LearnBackups => {
+            repositories::learn(&mut next);
+            places::learn(&mut next);
+        }
+        ProtectionChange::Repository { node, report } => repositories::take_report(&mut next, *node, report),
+        ProtectionChange::CorrectFutureTimes => future::correct(&mut next, at),
     }
     if next.protection == state.protection && next.volumes.ptr_eq(&state.volumes) {
         return Vec::new();
@@ -69,6 +76,19 @@ pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
     next.index.placement = next.version;
     *state = next;
     vec![Event::ProtectionChanged]
+}
+
+fn backed_up(state: &mut State, backup: &ClusterBackup, at: Timestamp) {
+    let protection = state.protection_mut();
+    let Some(policy) = protection.policy.as_mut().filter(|policy| policy.backup.to == backup.to) else {
+        return;
+    };
+    policy.keep_all_until.take_if(|until| *until <= at);
+    protection.last_backup = Some(backup.clone());
+
+    if backup.error.is_empty() {
+        places::pin_latest(state, &backup.images);
+    }
 }
 
 /// Whatever was under way at the time of the backup has ended long since, one way or the other.
@@ -181,6 +201,7 @@ fn set_policy(state: &mut State, mut policy: Option<BackupPolicy>, at: Timestamp
     }
     if old.as_ref().map(|old| &old.backup.to) != policy.as_ref().map(|new| &new.backup.to) {
         state.protection_mut().last_backup = None;
+        state.protection_mut().last_complete = None;
         let covered = state.volumes().filter(|volume| volume.options.backup.is_none());
         for mut volume in covered.map(|volume| Volume::clone(volume)).collect::<Vec<_>>() {
             volume.backups = BackupStatus { last: None, error: String::new(), ..volume.backups };

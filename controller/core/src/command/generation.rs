@@ -119,6 +119,9 @@ impl ProtectionChange {
             Self::SetPolicy(_) => generation::PROTECTION,
             // The leader asks `State::records(LASTING_RECORDS)` instead.
             Self::Acts { .. } => 0,
+            Self::StartOver { .. } => generation::LASTING_RECORDS,
+            // They change nothing, and so are not proposed, until `State::records` that generation.
+            Self::LearnBackups | Self::Repository { .. } | Self::CorrectFutureTimes => 0,
             // The leader asks `State::records_disks` instead.
             Self::Restored { .. }
             | Self::RestoredOnNewHosts { .. }

@@ -53,6 +53,40 @@ pub enum ProtectionChange {
     ImagesRestored,
     /// Why it cannot go on; empty: it can.
     RecoveryFailed(String),
+    /// Records where the last backups of the cluster and of its volumes are.
+    LearnBackups,
+    /// A node has opened a repository for a backup, or deleted backups in it.
+    Repository {
+        /// Who.
+        node: NodeId,
+        /// What it says.
+        report: RepositoryReport,
+    },
+    /// A user gives up the backups that a destination had.
+    StartOver {
+        /// Without a slash at its end.
+        destination: String,
+    },
+    /// The times of backups and copies that lie in the future count as now.
+    CorrectFutureTimes,
+}
+
+/// What a node says of a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RepositoryReport {
+    /// As restic names it.
+    pub repository: String,
+    /// restic's ID of it; empty in a report about deleted backups.
+    pub id: String,
+    /// The node has just created it.
+    pub is_created: bool,
+    /// Whose backups; empty: the cluster's state or images.
+    pub volume: String,
+    /// The IDs of the backups that retention has deleted.
+    pub deleted: Vec<String>,
+    /// No backup with this volume ID is left in it; 0: some are.
+    pub emptied_volume_id: u64,
 }
 
 /// The data of one node, and who uses it.

@@ -1,6 +1,7 @@
 //! One pass over everything that needs attention: at most one plan, and never two under way.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::lease::Leases;
 use crate::apply::carry_out;
@@ -36,6 +37,10 @@ pub(super) struct Pass {
     /// Version of the State for which there was nothing to do about cluster volumes, and until when.
     volumes_settled: Option<(u64, Option<Timestamp>)>,
     fences: Fences,
+    /// As [`View::clock_lead`].
+    pub(super) clock_lead: Duration,
+    /// Jobs whose next run was worked out by a clock that was ahead, each with that time.
+    misdated: BTreeMap<ServiceId, Timestamp>,
 }
 
 /// The changes decided so far, and the State as it will be with them.
@@ -188,7 +193,7 @@ impl Pass {
             return;
         }
         self.due.remove(service);
-        let mut view = View::of(&draft.state, service);
+        let mut view = self.view(&draft.state, service);
         for plan in RECONCILERS {
             if draft.room() == 0 {
                 self.dirty.insert(*service);
@@ -205,8 +210,21 @@ impl Pass {
             if !draft.take(outcome.changes) {
                 self.dirty.insert(*service);
             }
-            view = View::of(&draft.state, service);
+            view = self.view(&draft.state, service);
         }
+    }
+
+    fn view(&self, state: &State, service: &ServiceId) -> View {
+        let mut view = View::of(state, service);
+        let next_run = view.service.as_ref().and_then(|service| service.next_run);
+        view.is_misdated = next_run.is_some() && self.misdated.get(service) == next_run.as_ref();
+        view.clock_lead = self.clock_lead;
+        view
+    }
+
+    pub(super) fn reschedule(&mut self, misdated: BTreeMap<ServiceId, Timestamp>) {
+        self.dirty.extend(misdated.keys());
+        self.misdated = misdated;
     }
 
     fn schedule(&mut self, draft: &mut Draft, state: &State) {

@@ -1,4 +1,4 @@
-//! What the cluster keeps in order to undo a loss of data: the nodes' trash, its own backups, and a recovery in progress.
+//! What the cluster keeps in order to undo a loss of data: the nodes' trash, where backups are, and a recovery in progress.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,6 +36,87 @@ pub struct Protection {
     pub last_backup: Option<ClusterBackup>,
     /// Since the controllers were last restored from a backup.
     pub recovery: Option<Recovery>,
+    /// The folders and buckets that backups were written to, without a slash at their ends. Since generation 18.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub destinations: BTreeMap<String, Arc<Destination>>,
+    /// Where the backups of each volume are, by its ID. Since generation 18.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_backups: BTreeMap<u64, Arc<VolumeBackups>>,
+    /// The last backup of the cluster from which nothing is missing. Since generation 18.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_complete: Option<Arc<CompleteBackup>>,
+}
+
+/// A folder or bucket that has had backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Destination {
+    /// Two nodes have found the same repository in it.
+    pub is_shared: bool,
+    /// By their names in it.
+    pub repositories: BTreeMap<String, Repository>,
+    /// The ID of the backup that retention deleted last, by which a repeated report is recognised.
+    pub last_deleted: String,
+}
+
+/// A restic repository that has existed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Repository {
+    /// restic's ID of it, as each node has found it. An ID is empty if an older release did not record it.
+    pub ids: BTreeMap<NodeId, String>,
+}
+
+/// Where the backups of one volume are.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeBackups {
+    /// The name that the volume has, or had when it was removed.
+    pub name: String,
+    /// The last one has the latest backup.
+    pub places: Vec<BackupPlace>,
+}
+
+/// A repository with backups of a volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPlace {
+    /// A key of [`Protection::destinations`].
+    pub destination: String,
+    /// The name that the volume had then.
+    pub name: String,
+    /// The secret that opened it; empty: that of the cluster's backups.
+    pub secret: String,
+    /// The ID that the backups carry. It is another volume's if that was renamed over this one.
+    pub volume_id: u64,
+    /// The node that made the last of them.
+    pub node: NodeId,
+    /// When that rename was, for the place with the other volume's latest backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_at: Option<Timestamp>,
+}
+
+impl BackupPlace {
+    /// As restic names it.
+    #[must_use]
+    pub fn repository(&self) -> String {
+        format!("{}/{}", self.destination, self.name)
+    }
+
+    /// Whether both mean the same backups.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.destination == other.destination && self.name == other.name && self.volume_id == other.volume_id
+    }
+}
+
+/// The parts that a complete backup of the cluster names. Retention deletes none of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CompleteBackup {
+    /// restic's ID of each volume's backup, by the volume's ID.
+    pub volumes: BTreeMap<u64, String>,
+    /// As [`ClusterBackup::images`].
+    pub images: Vec<String>,
 }
 
 /// Data on a node's disk, as that disk describes it.
@@ -106,6 +187,21 @@ pub struct ClusterBackup {
     pub images: Vec<String>,
     /// What it lacks, and why.
     pub error: String,
+    /// What is tried again, if it is incomplete. Since generation 18.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retry: Option<Retry>,
+}
+
+/// What an incomplete backup of the cluster has yet to save.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Retry {
+    /// When the last attempt began.
+    pub tried_at: Timestamp,
+    /// The IDs of the volumes that failed.
+    pub volumes: BTreeSet<u64>,
+    /// The state was not saved either.
+    pub lacks_state: bool,
 }
 
 /// What restored controllers have yet to learn or bring back.

@@ -42,7 +42,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         };
         // A node that has no room must not keep the next run from all others.
         let is_stuck = |task: &Task| {
-            service.spec.mode.is_global() && task.is_unplaced() && scheduled::is_due(service, now)
+            service.spec.mode.is_global() && task.is_unplaced() && scheduled::is_due(view, service, now)
         };
         // A node that was silent may report that its task has completed when the successor is already waiting.
         let is_needless =
@@ -66,7 +66,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
             if slot.newest().is_none() && service.spec.awaits_start() {
                 outcome.changes.push(Past::default().create(service.id, number, Desired::Ready, ids));
             }
-        } else if is_open && let Some(past) = next(service, number, slot, now, &mut outcome) {
+        } else if is_open && let Some(past) = next(view, service, number, slot, now, &mut outcome) {
             open.push((number, slot, past));
         }
     }
@@ -98,13 +98,20 @@ fn may_start(slot: &Slot, revision: u64) -> bool {
 }
 
 /// What the next task of a slot without one inherits; `None` when there is none to come now.
-fn next(service: &Service, number: u32, slot: &Slot, now: Timestamp, outcome: &mut Outcome) -> Option<Past> {
+fn next(
+    view: &View,
+    service: &Service,
+    number: u32,
+    slot: &Slot,
+    now: Timestamp,
+    outcome: &mut Outcome,
+) -> Option<Past> {
     let revision = service.spec_version_of(number);
     if !may_start(slot, revision) {
         return None;
     }
     let Some(ended) = slot.ended(revision) else { return Some(Past::default()) };
-    let due = restart::due(service, ended).filter(|_| !scheduled::is_due(service, now))?;
+    let due = restart::due(service, ended).filter(|_| !scheduled::is_due(view, service, now))?;
     if due > now {
         outcome.look_again(due);
         return None;

@@ -8,10 +8,12 @@ use crate::{Availability, Change, Service, State, Task, Timestamp, generation};
 
 /// How long a run waits for its task on a silent node, where that may still be working, before it starts another.
 const LOST_TASK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+/// Two clocks do not keep pace, so a job that waits by the host's is looked at so often.
+const POLL: Duration = Duration::from_secs(1);
 
 /// Whether its next run is due. Retries end then.
-pub(super) fn is_due(service: &Service, now: Timestamp) -> bool {
-    service.next_run.is_some_and(|next| next <= now)
+pub(super) fn is_due(view: &View, service: &Service, now: Timestamp) -> bool {
+    service.next_run.is_some_and(|next| next <= now.minus(view.clock_lead))
 }
 
 /// Until when a task on a node that is down keeps its slot. A user who drains the node has given it up.
@@ -28,10 +30,15 @@ pub(super) fn plan(view: &View, service: &Service, is_idle: bool, now: Timestamp
     }
     let version = service.version;
     let schedule = |runs| Change::Schedule { service: service.id, version, next: Timestamp::default(), runs };
-    let Some(next) = service.next_run else { return outcome.changes.push(schedule(false)) };
-    if next > now {
-        outcome.look_again(next);
+    let Some(next) = service.next_run.filter(|_| !view.is_misdated) else {
+        return outcome.changes.push(schedule(false));
+    };
+
+    let is_due = is_due(view, service, now);
+    if !is_due {
+        outcome.look_again(if view.clock_lead.is_zero() { next } else { now.plus(POLL) });
     }
+
     match service.open_run().filter(|_| view.state.records(generation::COMPOSE)) {
         Some(run) => {
             let deadline = service
@@ -44,6 +51,6 @@ pub(super) fn plan(view: &View, service: &Service, is_idle: bool, now: Timestamp
                 outcome.look_again(deadline);
             }
         }
-        None => outcome.changes.extend((is_idle && next <= now).then(|| schedule(true))),
+        None => outcome.changes.extend((is_idle && is_due).then(|| schedule(true))),
     }
 }

@@ -25,6 +25,10 @@ pub struct View {
     pub state: State,
     /// The service, unless only tasks are left of it.
     pub service: Option<Arc<Service>>,
+    /// By how much the leader's clock is ahead of the one that schedules follow; see [`crate::clocks::Calendar`].
+    pub clock_lead: Duration,
+    /// The job's next run was worked out by a clock that was ahead.
+    pub is_misdated: bool,
     slots: BTreeMap<u32, Slot>,
     /// The numbers of the slots that there should be.
     wanted: BTreeSet<u32>,
@@ -78,7 +82,16 @@ impl View {
             .and_then(|service| crate::volume::colocation::node(state, &service.spec));
         let group_node =
             group_node.filter(|node| placement::unavailability(node).is_none()).map(|node| node.id);
-        Self { state: state.clone(), service, slots, wanted, excluded, group_node }
+        Self {
+            state: state.clone(),
+            service,
+            clock_lead: Duration::ZERO,
+            is_misdated: false,
+            slots,
+            wanted,
+            excluded,
+            group_node,
+        }
     }
 
     /// The service, if its tasks are to run for ever.

@@ -1,6 +1,9 @@
 //! Which data has backups, what is in the trash, and what a recovery does next.
 
+pub(crate) mod future;
 pub(crate) mod health;
+pub mod places;
+pub mod repositories;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -195,6 +198,7 @@ pub(crate) fn keep_secret(state: &mut State, removed: Arc<File>) {
         let of_removed = state.protection.removed.values().map(|volume| &volume.options);
         let options = state.volumes().map(|volume| &volume.options).chain(of_removed);
         options.flat_map(|options| &options.backup).any(|backup| backup.secret == *name)
+            || places::need_secret(state, name)
     });
     state.protection_mut().secrets = secrets;
 }

@@ -3,6 +3,7 @@
 
 mod agent;
 mod autoscale;
+mod backups;
 mod canary;
 mod certificates;
 mod cluster;

@@ -1,14 +1,15 @@
 //! Reads the backup of a whole cluster from its destination. There is no node yet, so this host runs restic.
 
 use std::process::{Command as Program, Stdio};
+use std::time::Duration;
 
-use container_spec::mount::backup::{Keys, PASSWORD, check_repository};
+use container_spec::mount::backup::{Keys, ORDER_TAG, PASSWORD, check_repository};
 use controller_base::clock::clock;
 use controller_ca::Ca;
 use controller_ca::backup::{self, Saved};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::volume::Volume;
-use controller_core::volume::protection;
+use controller_core::volume::protection::{self, places};
 use controller_core::{Command, apply};
 use controller_volumes::protection::{IMAGES_REPOSITORY, STATE_REPOSITORY, seal, secret};
 use serde::Deserialize;
@@ -16,6 +17,8 @@ use serde::Deserialize;
 use super::RecoveryError;
 
 const MAX_LISTED: usize = 30;
+/// For a folder, which may be a network share that hangs.
+const FOLDER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// As restic lists it.
 #[derive(Debug, Clone, Deserialize)]
@@ -28,6 +31,12 @@ struct Snapshot {
 }
 
 impl Snapshot {
+    /// Sorts backups as they were made, also where a clock was wrong.
+    fn order_ms(&self) -> i64 {
+        let tagged = self.tags.iter().find_map(|tag| tag.strip_prefix(ORDER_TAG)?.parse().ok());
+        tagged.unwrap_or_else(|| self.time.parse::<jiff::Timestamp>().unwrap_or_default().as_millisecond())
+    }
+
     fn title(&self) -> String {
         let time = self.time.parse::<jiff::Timestamp>().unwrap_or_default();
         format!("{} of {time:.0}", self.short_id)
@@ -40,7 +49,26 @@ struct Repository {
 }
 
 impl Repository {
+    /// Fails if it is a folder that does not answer. restic would wait for that without a word.
+    fn check_folder(&self) -> Result<(), String> {
+        if !self.location.starts_with('/') {
+            return Ok(());
+        }
+
+        let (answer, answered) = std::sync::mpsc::channel();
+        let folder = self.location.clone();
+        std::thread::spawn(move || answer.send(std::fs::read_dir(folder).is_ok()));
+        match answered.recv_timeout(FOLDER_TIMEOUT) {
+            Ok(_) => Ok(()),
+            Err(_) => {
+                Err(format!("{} does not answer; if it is a network share, check its server", self.location))
+            }
+        }
+    }
+
     fn run(&self, arguments: &[&str], output: Stdio) -> Result<Vec<u8>, String> {
+        self.check_folder()?;
+
         let mut restic = Program::new("restic");
         restic.args(["--no-cache", "--no-lock", "--quiet", "--repo", &self.location]).args(arguments);
         restic.env_remove("RESTIC_PASSWORD_FILE").env_remove("RESTIC_PASSWORD_COMMAND");
@@ -67,7 +95,7 @@ impl Repository {
         );
         let mut all = listed.map_err(|error| format!("{}: {error}", self.location))?.unwrap_or_default();
         all.retain(|snapshot| !snapshot.tags.iter().any(|tag| tag == "draft"));
-        all.sort_by_cached_key(|snapshot| snapshot.time.parse::<jiff::Timestamp>().ok());
+        all.sort_by_cached_key(Snapshot::order_ms);
         Ok(all)
     }
 
@@ -192,8 +220,23 @@ impl Source {
 
     fn read_volume(&self, volume: &Volume) -> Result<String, String> {
         let backup = protection::backup_of(&self.saved.state, volume).ok_or("it has no backups")?;
-        let repository = self.repository(backup.repository(&volume.name), &backup.secret)?;
-        let owner = format!("roadstead-{}", volume.id);
+        let current = self.repository(backup.repository(&volume.name), &backup.secret)?;
+        let outcome = self.read_latest(&current, volume, volume.id);
+
+        // It was renamed, and has had no backup since.
+        match places::of_volume(&self.saved.state, volume.id).last() {
+            Some(place) if outcome.is_err() && volume.backups.last.is_none() => self.read_latest(
+                &self.repository(place.repository(), &place.secret)?,
+                volume,
+                place.volume_id,
+            ),
+            _ => outcome,
+        }
+    }
+
+    /// Reads the backup that a restore would take of those with this volume ID.
+    fn read_latest(&self, repository: &Repository, volume: &Volume, id: u64) -> Result<String, String> {
+        let owner = format!("roadstead-{id}");
         let named = volume.backups.last.as_ref().filter(|_| !self.is_latest);
         let is_meant = |snapshot: &Snapshot| {
             snapshot.hostname == owner && named.is_none_or(|named| named.id == snapshot.short_id)

@@ -15,7 +15,9 @@ use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
 
 use crate::Context;
-use crate::protection::{cluster, node, refused, restore as restoring, together};
+use crate::protection::catalog::Catalog;
+use crate::protection::schedule::Extent;
+use crate::protection::{cluster, node, refused, together};
 
 #[tonic::async_trait]
 impl Backups for Context {
@@ -49,9 +51,10 @@ impl Backups for Context {
         crate::protection::audit(self, &caller, "back up", object).await?;
         let _alone = self.backup_lock.lock().await;
         let state = self.store.state();
-        let backups = match is_of_cluster {
-            true => Box::pin(cluster::back_up(self)).await?,
-            false => together::back_up(self, &state, &volumes(&state, &request)?).await?,
+        let backups = if is_of_cluster {
+            Box::pin(cluster::back_up(self, Extent::Everything)).await?
+        } else {
+            together::back_up(self, &state, &volumes(&state, &request)?).await?
         };
         let left_out = if is_of_cluster {
             policy::unprotected(&state)
@@ -74,10 +77,17 @@ impl Backups for Context {
 
     async fn search_backups(&self, request: Request<v1::VolumeOrigin>) -> Reply<v1::ListBackupsResponse> {
         let state = self.store.state();
-        let mut origin = request.into_inner();
-        restoring::complete(&state, &mut origin)?;
-        let backups = restoring::list(self, &state, node::near(&state, &origin.volume)?, &origin).await?;
-        Ok(Response::new(v1::ListBackupsResponse { backups }))
+        let origin = request.into_inner();
+        let catalog = Catalog::read(self, &state, node::near(&state, &origin.volume)?, &origin).await?;
+        Ok(Response::new(v1::ListBackupsResponse { backups: catalog.backups }))
+    }
+
+    async fn start_backups_over(
+        &self,
+        request: Request<v1::StartBackupsOverRequest>,
+    ) -> Reply<v1::StartBackupsOverResponse> {
+        policy::start_over(self, &self.caller(&request)?, &request.get_ref().destination).await?;
+        Ok(Response::new(v1::StartBackupsOverResponse {}))
     }
 
     async fn restore(&self, request: Request<v1::RestoreRequest>) -> Reply<v1::RestoreResponse> {

@@ -1,29 +1,23 @@
 //! The backup of a whole cluster: its volumes stack by stack, then its images, and last the State that names them all.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use controller_api::error::ApiError;
-use controller_base::calendar;
 use controller_base::clock::clock;
 use controller_ca::backup::{self, Saved};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::image::distribution;
 use controller_core::image::registry::copies::ready_holders;
-use controller_core::object::protection::{BackupPolicy, ClusterBackup};
+use controller_core::object::protection::{BackupPolicy, ClusterBackup, Retry};
 use controller_core::volume::cluster::{self, owner};
 use controller_core::volume::protection;
-use controller_core::{Command, NodeId, State, Timestamp, apply};
+use controller_core::{Command, NodeId, State, apply, generation};
 use proto::v1;
 
-use super::{IMAGES_REPOSITORY, STATE_REPOSITORY, node, refused, together};
+use super::schedule::{self, Extent};
+use super::{IMAGES_REPOSITORY, STATE_REPOSITORY, known, node, refused, together};
 use crate::Context;
 
-/// Until the first backup, so that whoever has set it up can read its warnings.
-const FIRST_DELAY: Duration = Duration::from_secs(60);
-/// Until an incomplete backup is made again, at most.
-const RETRY: Duration = Duration::from_secs(3600);
-pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
 const PIECE: usize = 1 << 20;
 const MAX_ERROR_CHARS: usize = 2000;
 
@@ -35,20 +29,6 @@ pub(crate) fn policy(state: &State) -> Result<&BackupPolicy, ApiError> {
         .ok_or_else(|| refused("the cluster has no destination for backups; see `ctl backup enable`"))
 }
 
-/// When the next one begins. With a time of day, nothing is frozen at any other.
-pub(crate) fn due(policy: &BackupPolicy, last: Option<&ClusterBackup>) -> Option<Timestamp> {
-    let every = policy.backup.every;
-    let (since, wait) = match last {
-        None => (policy.since, FIRST_DELAY.min(every)),
-        Some(last) if last.error.is_empty() => (last.at, every),
-        Some(last) => (last.at, RETRY.min(every)),
-    };
-    match &policy.at {
-        Some(at) => calendar::after(at, since.plus(wait.saturating_sub(DAY))),
-        None => Some(since.plus(wait)),
-    }
-}
-
 fn is_settled(state: &State) -> bool {
     !protection::is_learning(state) && !protection::is_recovering(state)
 }
@@ -56,10 +36,12 @@ fn is_settled(state: &State) -> bool {
 pub(super) async fn back_up_if_due(context: &Context) {
     let Ok(_alone) = context.backup_lock.try_lock() else { return };
     let state = context.store.state();
-    let due = policy(&state).ok().and_then(|policy| due(policy, state.protection().last_backup.as_ref()));
-    if due.is_some_and(|due| due <= clock())
+    let Ok(policy) = policy(&state) else { return };
+
+    let due = schedule::due_now(policy, state.protection().last_backup.as_ref(), clock());
+    if let Some(extent) = due
         && is_settled(&state)
-        && let Err(error) = back_up(context).await
+        && let Err(error) = Box::pin(back_up(context, extent)).await
     {
         tracing::warn!(%error, "the backup of the cluster failed");
     }
@@ -83,85 +65,157 @@ pub(crate) fn sets(state: &State) -> Vec<Vec<String>> {
     sets.into_values().collect()
 }
 
+/// What became of the volumes of a backup.
+#[derive(Default)]
+struct SavedVolumes {
+    backups: Vec<v1::VolumeBackup>,
+    /// The IDs of those that failed.
+    failed: BTreeSet<u64>,
+    errors: Vec<String>,
+}
+
 /// Saves all that it can, and fails if that is not everything. The caller holds `Context::backup_lock`.
-pub(crate) async fn back_up(context: &Context) -> Result<Vec<v1::VolumeBackup>, ApiError> {
+pub(crate) async fn back_up(context: &Context, extent: Extent) -> Result<Vec<v1::VolumeBackup>, ApiError> {
+    super::record(context, ProtectionChange::LearnBackups).await?;
     let state = context.store.state();
     let to = policy(&state)?.backup.to.clone();
     if !is_settled(&state) {
         return Err(refused("the cluster is being restored; see `ctl status`"));
     }
-    let at = clock();
-    let mut errors = Vec::new();
-    let backups = save_volumes(context, &mut errors).await;
+
+    let began = clock();
+    let repeated = state.protection().last_backup.clone().filter(|_| extent == Extent::Missing);
+    let missing = repeated.as_ref().and_then(|last| last.retry.as_ref());
+    let volumes = save_volumes(context, missing.map(|retry| &retry.volumes)).await;
+
     // From here on one State counts, so that it names no image which came too late for the archives.
     let state = context.store.state();
     if policy(&state)?.backup.to != to {
         return Err(refused("the destination was changed during the backup; run `ctl backup create` again"));
     }
-    let mut lacking = Vec::new();
-    let archives = save_images(context, &state, &mut lacking).await;
-    // The last complete archives, which stand first, may have what these lack.
-    let earlier =
-        state.protection().last_backup.iter().filter(|_| !lacking.is_empty()).flat_map(|last| &last.images);
-    let images =
-        earlier.take(state.nodes().count()).chain(archives.iter().map(|(_, id)| id)).cloned().collect();
-    errors.extend(lacking.iter().map(|error| format!("images: {error}")));
-    let mut made =
-        ClusterBackup { at, to, images, error: errors.join("; ").chars().take(MAX_ERROR_CHARS).collect() };
-    match save_state(context, state.clone(), &made).await {
-        Ok(()) if lacking.is_empty() => expire_images(context, &state, &archives).await,
-        Ok(()) => {}
-        Err(error) => made.error = format!("state: {error}"),
+
+    let is_no_further = missing.is_some_and(|retry| {
+        !retry.lacks_state && !volumes.failed.is_empty() && volumes.failed == retry.volumes
+    });
+    let mut made = repeated.clone().unwrap_or(ClusterBackup { at: began, ..ClusterBackup::default() });
+    made.to = to;
+    made.retry = Some(Retry { tried_at: began, volumes: volumes.failed, lacks_state: false });
+    if !is_no_further {
+        Box::pin(save_images_and_state(context, &state, &mut made, volumes.errors)).await;
     }
+    if !state.records(generation::LASTING_RECORDS) {
+        made.retry = None;
+    }
+
     let error = made.error.clone();
     super::record(context, ProtectionChange::BackedUp(made)).await?;
-    if error.is_empty() { Ok(backups) } else { Err(refused(format!("the backup is incomplete: {error}"))) }
+    if !error.is_empty() {
+        return Err(refused(format!("the backup is incomplete: {error}")));
+    }
+    Ok(volumes.backups)
 }
 
-async fn save_volumes(context: &Context, errors: &mut Vec<String>) -> Vec<v1::VolumeBackup> {
-    let mut backups = Vec::new();
+/// Saves all volumes, or those with the IDs in `only`.
+async fn save_volumes(context: &Context, only: Option<&BTreeSet<u64>>) -> SavedVolumes {
+    let mut saved = SavedVolumes::default();
     let mut sets = sets(&context.store.state());
     while let Some(mut names) = sets.pop() {
         let state = context.store.state();
-        names.retain(|name| state.volume(name).is_some());
+        let id_of = |name: &String| state.volume(name).map(|volume| volume.id);
+        names.retain(|name| id_of(name).is_some_and(|id| only.is_none_or(|only| only.contains(&id))));
+        if names.is_empty() {
+            continue;
+        }
+
         match together::back_up(context, &state, &names).await {
-            Ok(made) => backups.extend(made),
+            Ok(made) => saved.backups.extend(made),
             // One volume must not keep the others from their backups.
             Err(_) if names.len() > 1 => sets.extend(names.into_iter().map(|name| vec![name])),
-            Err(error) => errors.push(format!("volume {}: {error}", names.concat())),
+            Err(error) => {
+                saved.failed.extend(names.iter().filter_map(id_of));
+                saved.errors.push(format!("volume {}: {error}", names.concat()));
+            }
         }
     }
-    backups
+    saved
 }
 
-fn repository(context: &Context, state: &State, name: &str) -> Option<v1::AssignedBackup> {
-    let policy = policy(state).ok()?;
-    let settings = crate::convert::repository(&policy.backup, name, policy.keep_all_until.is_some());
-    Some(v1::AssignedBackup { secret: super::secret(&context.ca, state, ""), ..settings })
+/// Notes the outcome in `made`. `errors` are those of the volumes.
+async fn save_images_and_state(
+    context: &Context,
+    state: &State,
+    made: &mut ClusterBackup,
+    mut errors: Vec<String>,
+) {
+    let mut lacking = Vec::new();
+    let archives = save_images(context, state, !errors.is_empty(), &mut lacking).await;
+
+    made.images.clear();
+    if let Some(last) = state.protection().last_backup.as_ref().filter(|_| !lacking.is_empty()) {
+        // The last complete archives, which stand first, may have what these lack.
+        made.images.extend(last.images.iter().take(state.nodes().count()).cloned());
+    }
+    made.images.extend(archives.iter().map(|(_, id)| id.clone()));
+
+    errors.extend(lacking.iter().map(|error| format!("images: {error}")));
+    made.error = errors.join("; ").chars().take(MAX_ERROR_CHARS).collect();
+    let retry = made.retry.take().unwrap_or_default();
+
+    if let Err(error) = save_state(context, state.clone(), made).await {
+        made.error = format!("state: {error}");
+        made.retry = Some(Retry { lacks_state: true, ..retry });
+        return;
+    }
+    if !made.error.is_empty() {
+        made.retry = Some(retry);
+    }
+    if lacking.is_empty() {
+        expire_images(context, state, &archives).await;
+    }
 }
 
+/// The repository of the state or the images, for this node.
+fn repository(
+    context: &Context,
+    state: &State,
+    name: &str,
+    node: &NodeId,
+) -> Result<v1::AssignedBackup, ApiError> {
+    let policy = policy(state)?;
+    let mut settings = crate::convert::repository(&policy.backup, name, policy.keep_all_until.is_some());
+    settings.secret = super::secret(&context.ca, state, "");
+    known::add_to(&mut settings, state, node, &policy.backup);
+    Ok(settings)
+}
+
+/// Has a node save images, or delete its expired archives if the request names none. Returns the ID of the archive.
 async fn archive(
     context: &Context,
     state: &State,
     id: &NodeId,
-    request: v1::BackUpImagesRequest,
-) -> Result<(NodeId, String), ApiError> {
+    mut request: v1::BackUpImagesRequest,
+    is_incomplete: bool,
+) -> Result<String, ApiError> {
     let node = state.node(id).ok_or_else(|| ApiError::not_found("node", id.as_str()))?;
-    let request =
-        v1::BackUpImagesRequest { repository: repository(context, state, IMAGES_REPOSITORY), ..request };
-    Ok((
-        *id,
-        node::client(context, node)?
-            .back_up_images(request)
-            .await
-            .map_err(node::failed(node))?
-            .into_inner()
-            .name,
-    ))
+
+    let mut settings = repository(context, state, IMAGES_REPOSITORY, id)?;
+    settings.is_incomplete = is_incomplete;
+    if let Some(complete) = &state.protection().last_complete {
+        settings.pinned_backups.clone_from(&complete.images);
+    }
+    request.repository = Some(settings);
+
+    let made = node::client(context, node)?.back_up_images(request).await.map_err(node::failed(node))?;
+    Ok(made.into_inner().name)
 }
 
 /// One archive for each node that is needed, with its ID. One image must not keep the others from their backup.
-async fn save_images(context: &Context, state: &State, errors: &mut Vec<String>) -> Vec<(NodeId, String)> {
+async fn save_images(
+    context: &Context,
+    state: &State,
+    lacks_volumes: bool,
+    errors: &mut Vec<String>,
+) -> Vec<(NodeId, String)> {
     let mut requests: BTreeMap<NodeId, v1::BackUpImagesRequest> = BTreeMap::new();
     for image in distribution::cluster_images(state).references {
         match node::with_image(context, state, &image).await {
@@ -182,10 +236,11 @@ async fn save_images(context: &Context, state: &State, errors: &mut Vec<String>)
             None => errors.push(format!("no node that is up has {name}@{digest}")),
         }
     }
+
     let mut archives = Vec::new();
     for (node, request) in requests {
-        match archive(context, state, &node, request).await {
-            Ok(archive) => archives.push(archive),
+        match archive(context, state, &node, request, lacks_volumes || !errors.is_empty()).await {
+            Ok(id) => archives.push((node, id)),
             Err(error) => errors.push(error.to_string()),
         }
     }
@@ -195,7 +250,7 @@ async fn save_images(context: &Context, state: &State, errors: &mut Vec<String>)
 /// Only once a State names the new archives.
 async fn expire_images(context: &Context, state: &State, archives: &[(NodeId, String)]) {
     for (node, _) in archives {
-        if let Err(error) = archive(context, state, node, v1::BackUpImagesRequest::default()).await {
+        if let Err(error) = archive(context, state, node, v1::BackUpImagesRequest::default(), false).await {
             tracing::warn!(%error, "cannot delete old backups of images; the next backup tries again");
         }
     }
@@ -226,8 +281,12 @@ pub(crate) async fn save_state(
     })
     .await;
     let file = sealed.unwrap_or_else(|error| Err(error.to_string())).map_err(refused)?;
+
+    let node = node::any(&state)?;
+    let mut settings = repository(context, &state, STATE_REPOSITORY, &node.id)?;
+    settings.is_incomplete = !made.error.is_empty();
     let mut requests = vec![v1::BackUpStateRequest {
-        repository: repository(context, &state, STATE_REPOSITORY),
+        repository: Some(settings),
         cluster_id: context.ca.cluster_id().to_owned(),
         size_bytes: file.len() as u64,
         data: Vec::new(),
@@ -238,43 +297,10 @@ pub(crate) async fn save_state(
             ..v1::BackUpStateRequest::default()
         }),
     );
-    let node = node::any(&state)?;
+
     node::client(context, node)?
         .back_up_state(tokio_stream::iter(requests))
         .await
         .map(drop)
         .map_err(node::failed(node))
-}
-
-#[cfg(test)]
-mod tests {
-    use container_spec::mount::backup::Backup;
-    use controller_core::{Schedule, Sealed};
-
-    use super::*;
-
-    #[test]
-    fn a_time_of_day_holds_also_after_a_backup_by_hand_or_a_failure() {
-        const HOUR: u64 = 3_600_000;
-        let hour = |days: u32, at: Option<&str>, error: &str| {
-            let at = at.map(|cron| Schedule { cron: cron.to_owned(), time_zone: "UTC".to_owned() });
-            let backup = Backup { every: days * DAY, ..Backup::default() };
-            let policy = BackupPolicy {
-                backup,
-                at,
-                secret: Sealed("".into()),
-                since: Timestamp(0),
-                keep_all_until: None,
-            };
-            let last = ClusterBackup {
-                at: Timestamp(14 * HOUR),
-                error: error.to_owned(),
-                ..ClusterBackup::default()
-            };
-            due(&policy, Some(&last)).unwrap().0 / HOUR
-        };
-        assert_eq!([hour(1, None, ""), hour(1, None, "failed")], [38, 15]);
-        let at = Some("0 3 * * *");
-        assert_eq!([hour(1, at, ""), hour(7, at, ""), hour(7, at, "failed")], [27, 7 * 24 + 3, 27]);
-    }
 }

@@ -10,7 +10,7 @@ use controller_core::volume::protection;
 use proto::v1;
 use tokio::time::{Instant, sleep};
 
-use super::{IMAGES_REPOSITORY, cluster, node, record, restore};
+use super::{IMAGES_REPOSITORY, catalog, cluster, node, record, restore};
 use crate::Context;
 
 const RETRY: Duration = Duration::from_secs(30);
@@ -63,14 +63,13 @@ async fn images(context: &Context, archives: &[String]) -> Result<(), ApiError> 
 async fn volume(context: &Context, name: &str, id: &str) -> Result<(), ApiError> {
     let state = context.store.state();
     let Some(node) = protection::recovery_node(&state, name, clock()) else { return Ok(()) };
-    let mut origin = v1::VolumeOrigin {
+    let wanted = v1::VolumeOrigin {
         volume: name.to_owned(),
         snapshot: id.to_owned(),
         is_backup: true,
         ..v1::VolumeOrigin::default()
     };
-    origin.snapshot =
-        restore::candidates(context, &state, node, &mut origin, 0).await?.pop().unwrap_or_default().name;
+    let origin = catalog::resolve(context, &state, node, &wanted).await?;
     let staged = restore::stage(context, &state, node, origin).await?;
     // An old host may have joined meanwhile, with newer data.
     if protection::awaits_restore(&context.store.state(), name) {

@@ -122,7 +122,7 @@ pub(crate) const BACKUP: &[Field] = &[
     field(
         "keep",
         Scalar,
-        "A number of backups, or a time such as `7d`, `6m` (months) or `1y`; all by default",
+        "A number of backups, or a time such as `7d`, `6mo` (months) or `1y`; all by default",
     ),
     field("before", Text, "A shell command that runs in a task before each backup"),
     field("after", Text, "A shell command that runs in a task after each backup"),

@@ -35,7 +35,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     };
     give_name_with_undo(&there, &args.volume, &args.name, args.replace, source.or(target).is_some()).await?;
     if let Some(source) = source.filter(|source| source.backup_at_ms != 0) {
-        output::note(&format!("its backups so far stay in {}", source.repository));
+        output::note(&format!("it keeps its backups; those so far are in {}", source.repository));
     }
     Ok(ExitCode::SUCCESS)
 }

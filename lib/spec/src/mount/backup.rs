@@ -19,8 +19,15 @@ pub const PASSWORD: &str = "RESTIC_PASSWORD";
 /// What else a secret may set. Other variables of restic's would run programs or read files of the host.
 const STORE_VARIABLES: [&str; 4] =
     ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION"];
-/// restic's units of `keep`, and weeks, in hours. Years and months count as their longest.
-const KEEP_UNITS: [(char, u32); 5] = [('y', 366 * 24), ('m', 31 * 24), ('w', 7 * 24), ('d', 24), ('h', 1)];
+/// Begins the tag by which backups sort as they were made. It is their time in milliseconds, raised where a wrong clock
+/// would have put a backup before an earlier one.
+pub const ORDER_TAG: &str = "order=";
+/// Years and months count as their longest.
+const HOURS_PER_YEAR: u32 = 366 * 24;
+const HOURS_PER_MONTH: u32 = 31 * 24;
+/// restic's units of `keep`, and weeks, in hours.
+const KEEP_UNITS: [(char, u32); 5] =
+    [('y', HOURS_PER_YEAR), ('m', HOURS_PER_MONTH), ('w', 7 * 24), ('d', 24), ('h', 1)];
 
 /// Where and when a volume is backed up.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +53,7 @@ pub struct Backup {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Retention {
-    /// The newest so many.
+    /// Those of the last so many intervals.
     Last(u32),
     /// Those that are at most so many hours older than the newest.
     Hours(u32),
@@ -58,9 +65,14 @@ impl Backup {
         self.to.starts_with('/')
     }
 
+    /// The folder or bucket, without a slash at its end.
+    pub fn destination(&self) -> &str {
+        self.to.trim_end_matches('/')
+    }
+
     /// The restic repository of a volume.
     pub fn repository(&self, volume: &str) -> String {
-        format!("{}/{volume}", self.to.trim_end_matches('/'))
+        format!("{}/{volume}", self.destination())
     }
 
     /// Whether it may delete a backup that the policy `before` it would have kept.
@@ -85,21 +97,34 @@ impl fmt::Display for Backup {
         match self.keep {
             None => f.write_str("keeping all backups"),
             Some(Retention::Last(count)) => write!(f, "keeping the last {count}"),
-            Some(time) => write!(f, "deleting backups after {time}"),
+            Some(time) => write!(f, "deleting backups after {}", time.in_words()),
         }
     }
 }
 
 impl Retention {
-    /// How many of the backups with these times one more at `now_ms` deletes.
-    pub fn expired(self, times_ms: &[u64], now_ms: u64) -> usize {
-        match self {
-            Self::Last(count) => (times_ms.len() + 1).saturating_sub(count as usize),
-            Self::Hours(hours) => times_ms
-                .iter()
-                .filter(|at| now_ms.saturating_sub(**at) > u64::from(hours) * 3_600_000)
-                .count(),
+    /// As it is displayed, but with months and years spelled out, since `6m` could be taken for minutes.
+    pub fn in_words(self) -> String {
+        let Self::Hours(hours) = self else { return self.to_string() };
+        let rest = hours % HOURS_PER_YEAR;
+        if !rest.is_multiple_of(HOURS_PER_MONTH) && !hours.is_multiple_of(HOURS_PER_MONTH) {
+            return self.to_string();
         }
+
+        let counts = if rest.is_multiple_of(HOURS_PER_MONTH) {
+            [hours / HOURS_PER_YEAR, rest / HOURS_PER_MONTH]
+        } else {
+            [0, hours / HOURS_PER_MONTH]
+        };
+        let mut words = Vec::new();
+        for (count, unit) in counts.into_iter().zip(["year", "month"]) {
+            match count {
+                0 => {}
+                1 => words.push(format!("1 {unit}")),
+                _ => words.push(format!("{count} {unit}s")),
+            }
+        }
+        format!("{} ({self})", words.join(" and "))
     }
 }
 
@@ -111,10 +136,10 @@ impl FromStr for Retention {
             return Ok(Self::Last(count));
         }
         let of_duration = || u32::try_from(notation::duration(text).ok()?.as_secs().div_ceil(3600)).ok();
-        match calendar_hours(&text.to_ascii_lowercase()).or_else(of_duration) {
+        match calendar_hours(&text.to_ascii_lowercase().replace("mo", "m")).or_else(of_duration) {
             Some(hours @ 1..) => Ok(Self::Hours(hours)),
             _ => Err(format!(
-                "{text:?} is neither a number of backups nor a time such as 7d, 6m (months) or 1y"
+                "{text:?} is neither a number of backups nor a time such as 7d, 6mo (months) or 1y"
             )
             .into()),
         }
@@ -259,6 +284,8 @@ mod tests {
             ("7d", "7d"),
             ("6m", "186d"),
             ("6M", "186d"),
+            ("6mo", "186d"),
+            ("1y6mo", "552d"),
             ("1y6m", "552d"),
             ("2w", "14d"),
             ("1h30m", "2h"),
@@ -266,8 +293,23 @@ mod tests {
         ] {
             assert_eq!(text.parse::<Retention>().unwrap().to_string(), shown, "{text}");
         }
-        for text in ["", "0", "0d", "m", "-1d", "9999999y", "six months"] {
+        for text in ["", "0", "0d", "m", "-1d", "9999999y", "six months", "mo", "6moo"] {
             assert!(text.parse::<Retention>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn months_and_years_are_spelled_out() {
+        for (text, words) in [
+            ("6m", "6 months (186d)"),
+            ("1mo", "1 month (31d)"),
+            ("18mo", "18 months (558d)"),
+            ("1y6mo", "1 year and 6 months (552d)"),
+            ("2y", "2 years (732d)"),
+            ("30d", "30d"),
+            ("7", "7"),
+        ] {
+            assert_eq!(text.parse::<Retention>().unwrap().in_words(), words);
         }
     }
 

@@ -9,7 +9,7 @@ const READ_ONLY_VERBS: &str = "can completion dashboard df diff docker-env du ev
                      requests revisions routes runs save services settings show snapshots stats status support tags top trash version wait";
 
 /// A reason, and the commands that it holds for.
-const LEFT_OUT: [(&str, &str); 12] = [
+const LEFT_OUT: [(&str, &str); 13] = [
     (
         "they have a node run `deploy`, which the drill gives itself",
         "stack follow, stack sync, stack unfollow",
@@ -19,6 +19,7 @@ const LEFT_OUT: [(&str, &str); 12] = [
         "they change only the client's own files",
         "context import, context rm, context update, context use, login, logout",
     ),
+    ("it touches no data and no backup, and only lets backups go on", "backup start-over"),
     ("it deletes an earlier state that its user names, and no current data", "volume snapshot rm"),
     ("they pass a connection through", "container attach, container port-forward, system dial-stdio"),
     ("they are other names of `run` and `exec`", "container exec, container run"),

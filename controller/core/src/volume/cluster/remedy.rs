@@ -151,8 +151,24 @@ fn set_aside(state: &State, volume: &Volume) -> Option<(u64, Remedy)> {
 }
 
 fn from_backup(state: &State, volume: &Volume) -> Option<Remedy> {
-    protection::backup_of(state, volume).and(volume.backups.last.as_ref())?;
-    Some(advise("it has a backup", format!("ctl backup restore --volume {}", volume.name)))
+    let name = &volume.name;
+    let restore = advise("it has a backup", format!("ctl backup restore --volume {name}"));
+    if protection::backup_of(state, volume).is_some() && volume.backups.last.is_some() {
+        return Some(restore);
+    }
+
+    let place = protection::places::of_volume(state, volume.id).last()?;
+    if protection::places::has_keys(state, place) {
+        return Some(restore);
+    }
+    let new_name = if place.name == *name { String::new() } else { format!(" --as {name}") };
+    Some(advise(
+        format!("it has backups in {}; create a secret with their keys", place.destination),
+        format!(
+            "ctl backup restore --volume {}{new_name} --from {} --secret SECRET",
+            place.name, place.destination
+        ),
+    ))
 }
 
 /// The other data of the tasks that mount a volume.

@@ -1,13 +1,15 @@
 //! Changes the password of all repositories that share a secret. Each gets the new key before the secret changes, and loses
 //! the old one after that, so every backup opens at every moment.
 
+use std::collections::BTreeSet;
+
 use container_spec::mount::backup::Keys;
 use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::file_value;
 use controller_core::object::protection::BackupPolicy;
-use controller_core::volume::protection;
+use controller_core::volume::protection::{self, places};
 use controller_core::{Command, FileKind, Node, State};
 use proto::v1;
 use tonic::Status;
@@ -125,12 +127,23 @@ fn repositories<'a>(state: &'a State, secret: &str) -> Result<Vec<(String, &'a N
         if let Some(backup) =
             protection::backup_of(state, volume).filter(|backup| backup.secret == secret).or(of_cluster)
         {
-            all.push((backup.repository(&volume.name), node::near(state, &volume.name)?));
+            let node = node::near(state, &volume.name)?;
+            all.push((backup.repository(&volume.name), node));
+
+            // Its backups under earlier names. A former destination may be gone, and keeps the password that it has.
+            for place in places::of_volume(state, volume.id) {
+                if place.secret == secret && place.destination == backup.destination() {
+                    all.push((place.repository(), node));
+                }
+            }
         }
     }
     if let Some(backup) = of_cluster {
         let node = node::any(state)?;
         all.extend([STATE_REPOSITORY, IMAGES_REPOSITORY].map(|name| (backup.repository(name), node)));
     }
+
+    let mut seen = BTreeSet::new();
+    all.retain(|(location, _)| seen.insert(location.clone()));
     Ok(all)
 }

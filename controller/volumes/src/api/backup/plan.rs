@@ -3,22 +3,25 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use container_spec::mount::backup::{Backup, Keys, OPT_OUT_LABEL};
+use container_spec::mount::backup::{Backup, GRACE_PERIOD, Keys, OPT_OUT_LABEL, Retention};
 use container_spec::mount::cluster::Options;
 use container_spec::mount::{Kind, Mount};
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_ca::file_value;
 use controller_core::volume::group::all_sources;
+use controller_core::volume::protection::places;
 use controller_core::volume::survey::Survey;
 use controller_core::volume::{self, Source, cluster, protection};
 use controller_core::{FileKind, StackContent, State};
+use data_gate::backups::{self, Keep};
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
 use tonic::Code;
 
 use crate::Context;
 use crate::api::cluster_volume::check;
+use crate::convert::milliseconds;
 use crate::protection::{choose, node, refused};
 
 /// From here on a freeze is announced.
@@ -190,7 +193,8 @@ impl Deploy<'_> {
         let mut warnings = Vec::from_iter(
             self.deletions(name, &backup, &backups).filter(|_| backup.keeps_less_than(before)),
         );
-        if let Some(newest) = backups.last().filter(|_| is_new) {
+        let renamed = places::renamed(self.live).remove(&backup.repository(name)).unwrap_or_default();
+        if is_new && let Some(newest) = backups.iter().rfind(|backup| !renamed.contains(&backup.volume_id)) {
             warnings.push(format!("volume {name} starts empty, but has a backup of {}; to go on from it: ctl backup restore {name}@{}", choose::time(newest.created_at_ms), newest.name));
         }
         if before.is_none() && !mount.volume.options.contains_key("size") {
@@ -201,17 +205,32 @@ impl Deploy<'_> {
 
     fn deletions(&self, name: &str, backup: &Backup, all: &[v1::Snapshot]) -> Option<String> {
         let id = self.live.volume(name)?.id;
-        let times: Vec<u64> =
+        let retention = backup.keep?;
+        let keep = match retention {
+            Retention::Last(count) => Keep::Count(count),
+            Retention::Hours(hours) => Keep::Time(Duration::from_secs(u64::from(hours) * 3600)),
+        };
+
+        // As retention will see them when it begins: with the backups of one more day.
+        let mut times: Vec<u64> =
             all.iter().filter(|backup| backup.volume_id == id).map(|backup| backup.created_at_ms).collect();
-        let keep = backup.keep?;
-        let count = keep
-            .expired(&times, clock().plus(container_spec::mount::backup::GRACE_PERIOD).0)
-            .min(times.len());
-        (count > 0).then(|| {
-            format!(
-                "volume {name}: keep: {keep} deletes {count} of its {} backups, a day from now",
-                times.len()
-            )
-        })
+        let existing = times.len();
+        let coming = GRACE_PERIOD.as_secs().div_ceil(backup.every.as_secs().max(1));
+        let now_ms = clock().0;
+        times.extend((1..=coming).map(|number| now_ms.saturating_add(number * milliseconds(backup.every))));
+        let judged: Vec<_> = times
+            .into_iter()
+            .map(|made_at_ms| backups::Backup { made_at_ms, is_complete: true, is_pinned: false })
+            .collect();
+
+        let expired = backups::expired(&judged, keep, backup.every)?;
+        let count = expired.positions.iter().filter(|position| **position < existing).count();
+        if count == 0 {
+            return None;
+        }
+        Some(format!(
+            "volume {name}: keep: {} deletes {count} of its {existing} backups, a day from now",
+            retention.in_words()
+        ))
     }
 }

@@ -12,13 +12,14 @@ use controller_ca::backup::MIN_PASSPHRASE_CHARS;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::protection::BackupPolicy;
 use controller_core::volume::protection;
-use controller_core::{Command, Schedule, State};
+use controller_core::{Command, NodeId, Schedule, State};
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
 use tonic::Status;
 
 use crate::Context;
-use crate::protection::{STATE_REPOSITORY, cluster, for_nodes, node, refused, seal};
+use crate::protection::schedule::{DAY, due};
+use crate::protection::{STATE_REPOSITORY, for_nodes, known, node, refused, seal};
 
 const MAX_SECRET_BYTES: usize = 16 << 10;
 const MAX_PARALLEL: usize = 16;
@@ -36,7 +37,7 @@ pub(super) fn get(state: &State) -> v1::GetBackupPolicyResponse {
     v1::GetBackupPolicyResponse {
         policy: policy.map(shown),
         last_at_ms: last.map_or(0, |last| last.at.0),
-        next_at_ms: policy.and_then(|policy| cluster::due(policy, last)).unwrap_or_default().0,
+        next_at_ms: policy.and_then(|policy| due(policy, last)).unwrap_or_default().0,
         error: last.map(|last| last.error.clone()).unwrap_or_default(),
         unprotected: unprotected(state),
     }
@@ -55,7 +56,7 @@ fn time_of_day(schedule: &Schedule) -> Option<String> {
 fn schedule(at: &str, time_zone: String, backup: &Backup) -> Result<Schedule, String> {
     let time = jiff::civil::Time::strptime("%H:%M", at)
         .map_err(|_| format!("at: {at:.40?} is not a time of day such as 03:00"))?;
-    if !backup.every.as_secs().is_multiple_of(cluster::DAY.as_secs()) {
+    if !backup.every.as_secs().is_multiple_of(DAY.as_secs()) {
         return Err("every: with a time of day it must be whole days, such as 1d".to_owned());
     }
     let schedule = Schedule { cron: format!("{} {} * * *", time.minute(), time.hour()), time_zone };
@@ -103,40 +104,78 @@ pub(super) async fn set(
     request: v1::SetBackupPolicyRequest,
 ) -> Result<(), Status> {
     let mut policy = None;
+    let mut opened = None;
     if let Some(wanted) = request.policy {
         let backup = settings(&wanted).map_err(Status::invalid_argument)?;
         let at = (!wanted.at.is_empty()).then(|| schedule(&wanted.at, wanted.time_zone, &backup));
         let at = at.transpose().map_err(Status::invalid_argument)?;
         let secret = request.secret.unwrap_or_default().data;
-        check_destination(context, &backup, &keys(&secret)?).await?;
+        opened = check_destination(context, &backup, &keys(&secret)?).await?;
         let secret = seal(&context.ca, &secret).map_err(ApiError::from)?;
         policy = Some(BackupPolicy { backup, at, secret, since: clock(), keep_all_until: None });
     }
+
     context.store.propose_as(caller, command(policy)).await.map_err(ApiError::from)?;
+    if let Some((node, report)) = opened {
+        known::record(context, node, vec![report]).await?;
+    }
     Ok(())
 }
 
-/// One node creates a repository, and all others have to find it.
-async fn check_destination(context: &Context, backup: &Backup, keys: &Keys) -> Result<(), ApiError> {
+/// One node opens or creates the state's repository, and all others have to find it. Returns that node's report.
+async fn check_destination(
+    context: &Context,
+    backup: &Backup,
+    keys: &Keys,
+) -> Result<Option<(NodeId, v1::RepositoryReport)>, ApiError> {
     let state = context.store.state();
-    let repository = &v1::AssignedBackup {
+    let first = node::any(&state)?;
+    let mut repository = v1::AssignedBackup {
         repository: backup.repository(STATE_REPOSITORY),
         secret: Some(for_nodes(keys)),
         ..v1::AssignedBackup::default()
     };
-    let first = node::any(&state)?;
-    node::open(context, first, repository.clone(), true).await?;
+    known::add_to(&mut repository, &state, &first.id, backup);
+    let opened = node::open(context, first, repository.clone(), true).await?;
+
     let mut checks = Vec::new();
     for other in state.nodes().filter(|node| node.is_ready() && node.id != first.id) {
+        let repository = repository.clone();
         checks.push(async move {
-            match node::open(context, other, repository.clone(), false).await?.exists {
-                true => Ok(()),
-                false => Err(refused(format!(
-                    "nodes {} and {} do not share {}; choose S3, or a folder that all nodes mount",
-                    first.name, other.name, backup.to
-                ))),
+            if node::open(context, other, repository, false).await?.exists {
+                return Ok(());
             }
+            Err(refused(format!(
+                "nodes {} and {} do not share {}; choose S3, or a folder that all nodes mount",
+                first.name, other.name, backup.to
+            )))
         });
     }
-    futures::stream::iter(checks).buffer_unordered(MAX_PARALLEL).try_collect().await
+    futures::stream::iter(checks).buffer_unordered(MAX_PARALLEL).try_collect::<()>().await?;
+
+    Ok(opened.report.map(|report| (first.id, report)))
+}
+
+/// Forgets the repositories that a destination had.
+pub(super) async fn start_over(
+    context: &Context,
+    caller: &Caller,
+    destination: &str,
+) -> Result<(), ApiError> {
+    // A backup that is running would report the repositories again.
+    let _alone = context.backup_lock.lock().await;
+    let state = context.store.state();
+    let protection = state.protection();
+
+    let trimmed = destination.trim_end_matches('/');
+    let mut places = protection.volume_backups.values().flat_map(|backups| &backups.places);
+    if !protection.destinations.contains_key(trimmed) && !places.any(|place| place.destination == trimmed) {
+        return Err(refused(format!(
+            "the cluster remembers no backups in {destination:.200}; name the folder or bucket as `ctl status` does"
+        )));
+    }
+
+    let change = Box::new(ProtectionChange::StartOver { destination: trimmed.to_owned() });
+    context.store.propose_as(caller, Command::ChangeProtection { change, at: clock() }).await?;
+    Ok(())
 }

@@ -11,6 +11,7 @@ use proto::v1;
 
 use crate::Context;
 use crate::api::cluster_volume::replace;
+use crate::protection::catalog::Catalog;
 use crate::protection::{choose, refused, restore};
 
 const MAX_VOLUMES: usize = 1000;
@@ -34,16 +35,35 @@ pub(super) async fn restore(
         return Err(refused(format!("a restore takes 1 to {MAX_VOLUMES} volumes")));
     }
     let nodes = place(&state, &origins, &request.node)?;
+
+    let mut catalogs = Vec::new();
     let mut candidates = Vec::new();
-    for (origin, node) in origins.iter_mut().zip(&nodes) {
+    for (origin, node) in origins.iter().zip(&nodes) {
         replace::check_unclaimed(context, &state, &origin.volume).await?;
-        candidates.push(restore::candidates(context, &state, node, origin, request.at_ms).await?);
         warnings.extend(warning(&state, &origin.volume));
+        if !origin.is_backup {
+            candidates.push(vec![v1::Snapshot { name: origin.snapshot.clone(), ..v1::Snapshot::default() }]);
+            catalogs.push(None);
+            continue;
+        }
+
+        let catalog = Box::pin(Catalog::read(context, &state, node, origin)).await?;
+        candidates.push(catalog.candidates(&state, origin, request.at_ms)?);
+        // A backup that is out of reach may be the one that the time means.
+        if request.at_ms != 0 {
+            warnings.extend(catalog.warnings.iter().cloned());
+        }
+        catalogs.push(Some(catalog));
     }
+
     let mut backups = Vec::new();
     let mut staged = Vec::new();
-    for ((origin, node), backup) in origins.into_iter().zip(nodes).zip(choose::together(&candidates)) {
-        let origin = v1::VolumeOrigin { snapshot: backup.name.clone(), ..origin };
+    for (index, backup) in choose::together(&candidates).into_iter().enumerate() {
+        let node = nodes[index];
+        let origin = match &catalogs[index] {
+            Some(catalog) => catalog.origin(&origins[index].volume, &backup),
+            None => origins[index].clone(),
+        };
         backups.push(v1::VolumeBackup { volume: origin.volume.clone(), backup: Some(backup) });
         if !request.dry_run {
             staged.push(restore::stage(context, &state, node, origin).await?);

@@ -9,13 +9,14 @@ use controller_api::find::node as find_node;
 use controller_core::command::VolumeChange;
 use controller_core::object::volume::{Origin, Pending, Volume};
 use controller_core::placement::ability;
-use controller_core::volume::protection;
+use controller_core::volume::protection::{self, places};
 use controller_core::{Node, Refusal, SpecError, State, generation};
 use data_gate::Permit;
 use proto::v1;
 
 use super::{check, find};
 use crate::Context;
+use crate::protection::{catalog, node};
 
 const MAX_LABEL_BYTES: usize = 32 << 10;
 
@@ -55,7 +56,17 @@ pub(super) async fn create(
     let source = request.origin.as_ref().filter(|origin| origin.repository.is_empty());
     let source = source.map(|origin| find(&state, &origin.volume)).transpose()?;
     options.size = options.size.or(source.and_then(|source| source.options.size));
-    let origin = request.origin.map(|origin| origin_of(&state, origin)).transpose()?;
+    let mut asked = request.origin;
+    if let (Some(asked), Some(source)) = (asked.as_mut().filter(|asked| asked.is_backup), source)
+        && needs_search(&state, source, asked)
+    {
+        let node = match request.node.as_str() {
+            "" => node::near(&state, &source.name)?,
+            name => find_node(&state, name)?,
+        };
+        *asked = Box::pin(catalog::resolve(context, &state, node, asked)).await?;
+    }
+    let origin = asked.map(|origin| origin_of(&state, origin)).transpose()?;
     let beside = source.and_then(|source| state.node(&source.node()?));
     let node: &Node = match (&origin, beside) {
         (Some(Origin::Volume { .. }), Some(beside)) => beside,
@@ -68,6 +79,19 @@ pub(super) async fn create(
     check::node(context, node, &name, &options).await?;
     let labels = request.labels.into_iter().collect();
     Ok(VolumeChange::Create { name, node: node.id, labels, options, pending: Pending::Create(origin) })
+}
+
+/// Whether the backup that is asked for may be elsewhere than under the volume's name, or another volume's may be there.
+fn needs_search(state: &State, volume: &Volume, asked: &v1::VolumeOrigin) -> bool {
+    let current = protection::backup_of(state, volume).map(|backup| backup.repository(&volume.name));
+    let mut places =
+        places::of_volume(state, volume.id).iter().chain(places::of_removed(state, &volume.name));
+    let has_other_places = places.any(|place| Some(place.repository()) != current);
+
+    if asked.snapshot.is_empty() {
+        return volume.backups.last.is_none() && (current.is_some() || has_other_places);
+    }
+    has_other_places
 }
 
 /// The node whose folder has a volume's latest backup, if it is up.

@@ -13,6 +13,7 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::cluster::{self, failover, is_gone};
+use crate::volume::protection::places;
 
 pub(super) fn replace(state: &mut State, wanted: &Replacement, at: Timestamp) -> Result<(), Refusal> {
     let name = &wanted.volume.name;
@@ -23,6 +24,7 @@ pub(super) fn replace(state: &mut State, wanted: &Replacement, at: Timestamp) ->
     }
 
     let renamed = end_renamed_volume(state, wanted, at)?;
+    let source_id = renamed.as_ref().map(|source| source.id);
     let mut volume = if wanted.replaces == 0 {
         record_for_free_name(state, wanted, renamed, at)?
     } else {
@@ -34,6 +36,13 @@ pub(super) fn replace(state: &mut State, wanted: &Replacement, at: Timestamp) ->
         volume.id = wanted.volume.id;
         volume.epoch = volume.epoch.max(wanted.volume.epoch);
     }
+    if let Some(source_id) = source_id
+        && places::rename(state, source_id, volume.id, name, at)
+    {
+        // That backup is of the data that is replaced.
+        volume.backups.last = None;
+    }
+
     volume.trash_before_epoch = volume.epoch + 1;
     volume.options.size = volume.options.size.max(wanted.volume.size);
     volume.last_failover = None;

@@ -1,0 +1,129 @@
+//! Deletes old backups. `data_gate::backups` decides which.
+
+use std::time::Duration;
+
+use agent_engine::storage::Error;
+use agent_engine::storage::restic::{Backup, Repository};
+use data_gate::backups::{self, Keep};
+use proto::v1::{AssignedBackup, RepositoryReport};
+
+use super::Series;
+use crate::ClusterVolumes;
+
+fn keep(settings: &AssignedBackup) -> Option<Keep> {
+    match (settings.keep_last, settings.keep_hours) {
+        (0, 0) => None,
+        (0, hours) => Some(Keep::Time(Duration::from_secs(u64::from(hours) * 3600))),
+        (count, _) => Some(Keep::Count(count)),
+    }
+}
+
+/// The backups that go, each with the number of its list. `made` is the ID of the backup that was just made.
+fn expired<'a>(
+    lists: &[&'a [Backup]],
+    settings: &AssignedBackup,
+    made: &str,
+) -> Option<(data_gate::Permit, Vec<(usize, &'a Backup)>)> {
+    let mut all = Vec::new();
+    for (number, list) in lists.iter().enumerate() {
+        all.extend(list.iter().map(|backup| (number, backup)));
+    }
+    all.sort_by_cached_key(|(_, backup)| backup.order_ms());
+
+    let mut judged = Vec::new();
+    for (_, backup) in &all {
+        judged.push(backups::Backup {
+            made_at_ms: backup.created_at_ms(),
+            is_complete: backup.is_complete(),
+            is_pinned: backup.id == made || settings.pinned_backups.contains(&backup.id),
+        });
+    }
+
+    let expired = backups::expired(&judged, keep(settings)?, Duration::from_millis(settings.every_ms))?;
+    Some((expired.permit, expired.positions.iter().map(|position| all[*position]).collect()))
+}
+
+/// A backup that has succeeded, and what retention looks at after it.
+pub(crate) struct Finished<'a> {
+    /// Empty for the cluster's state and images.
+    pub(crate) volume: &'a str,
+    pub(crate) settings: &'a AssignedBackup,
+    pub(crate) repository: &'a Repository,
+    pub(crate) owner: &'a str,
+    pub(crate) id: &'a str,
+    /// The volume's backups under earlier names.
+    pub(crate) earlier: &'a [Series],
+}
+
+impl ClusterVolumes {
+    /// Deletes drafts and expired backups. That takes the repository alone, which a lost node's lock prevents for half an
+    /// hour, so a failure here does not fail the backup.
+    pub(crate) async fn clean_up(&self, finished: Finished<'_>) {
+        if let Err(error) = Box::pin(self.expire(&finished)).await {
+            let repository = &finished.settings.repository;
+            tracing::warn!(repository, %error, "cannot delete old backups; the next backup tries again");
+        }
+    }
+
+    async fn expire(&self, finished: &Finished<'_>) -> Result<(), Error> {
+        let backups = finished.repository.drop_drafts(finished.owner).await?;
+        let current = Series { repository: finished.repository.clone(), volume_id: 0, backups };
+        let all: Vec<&Series> = [&current].into_iter().chain(finished.earlier).collect();
+
+        let lists: Vec<&[Backup]> = all.iter().map(|series| series.backups.as_slice()).collect();
+        let Some((permit, expired)) = expired(&lists, finished.settings, finished.id) else { return Ok(()) };
+
+        for (number, series) in all.into_iter().enumerate() {
+            let of_series = expired.iter().filter(|(list, _)| *list == number);
+            let deleted: Vec<String> = of_series.map(|(_, backup)| backup.id.clone()).collect();
+            if deleted.is_empty() {
+                continue;
+            }
+
+            series.repository.delete(permit, &deleted).await?;
+            self.report_repository(RepositoryReport {
+                repository: series.repository.location().to_owned(),
+                volume: finished.volume.to_owned(),
+                emptied_volume_id: if deleted.len() == series.backups.len() { series.volume_id } else { 0 },
+                deleted,
+                ..RepositoryReport::default()
+            })
+            .await;
+            series.repository.prune().await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of_day(day: u8) -> Backup {
+        let time = format!("2027-01-{day:02}T03:00:00Z");
+        serde_json::from_value(
+            serde_json::json!({"short_id": day.to_string(), "time": time, "hostname": "h"}),
+        )
+        .unwrap()
+    }
+
+    fn deleted(lists: &[&[Backup]], settings: &AssignedBackup) -> Vec<String> {
+        let (_, expired) = expired(lists, settings, "").unzip();
+        expired.into_iter().flatten().map(|(list, backup)| format!("{list}:{}", backup.id)).collect()
+    }
+
+    #[test]
+    fn the_backups_under_all_names_of_a_volume_count_together() {
+        // It was renamed on the second day, and got its first name back on the fourth.
+        let current = [1, 4].map(of_day);
+        let earlier = [2, 3].map(of_day);
+        let mut settings = AssignedBackup { keep_last: 2, every_ms: 86_400_000, ..AssignedBackup::default() };
+        assert_eq!(deleted(&[&current, &earlier], &settings), ["0:1", "1:2"]);
+
+        settings.pinned_backups.push("1".to_owned());
+        assert_eq!(deleted(&[&current, &earlier], &settings), ["1:2"]);
+
+        settings.keep_last = 0;
+        assert!(deleted(&[&current, &earlier], &settings).is_empty());
+    }
+}

@@ -1,0 +1,357 @@
+//! Finds the backups of a volume: under its name, under the names that it had, and in its former destinations.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use container_spec::mount::backup::{Backup, check_repository};
+use container_spec::mount::is_volume_name;
+use controller_api::error::ApiError;
+use controller_core::object::protection::BackupPlace;
+use controller_core::volume::protection::{self, places};
+use controller_core::{Node, State};
+use futures::future::join_all;
+use proto::v1;
+
+use super::{choose, known, node, refused};
+use crate::Context;
+
+/// A repository, and the name of the secret that opens it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Access {
+    repository: String,
+    secret: String,
+}
+
+/// What one node finds of a volume's backups.
+#[derive(Debug, Default)]
+pub(crate) struct Catalog {
+    /// Oldest first.
+    pub(crate) backups: Vec<v1::Snapshot>,
+    /// One for each place that should have backups, and gave none.
+    pub(crate) warnings: Vec<String>,
+    /// Those of a volume that had this name and has another one now. Only their IDs choose them.
+    of_renamed: Vec<v1::Snapshot>,
+    /// By the ID of a backup.
+    access: BTreeMap<String, Access>,
+    /// The warning about the place with the latest backup, if there is one.
+    lacks_latest: Option<String>,
+    /// Where it has looked, for messages.
+    title: String,
+    /// The caller has named a repository, and it is not the volume's own.
+    is_foreign: bool,
+}
+
+/// Where backups under this name go, or went before the volume was removed.
+fn current_policy<'a>(state: &'a State, name: &str) -> Option<&'a Backup> {
+    let known = state.volume(name).and_then(|volume| protection::backup_of(state, volume));
+    let removed = state.protection().removed.get(name).and_then(|removed| removed.options.backup.as_ref());
+    known.or(removed).or(state.protection().policy.as_ref().map(|policy| &policy.backup))
+}
+
+async fn list(
+    context: &Context,
+    state: &State,
+    node: &Node,
+    access: &Access,
+) -> Result<Vec<v1::Snapshot>, ApiError> {
+    let repository = node::repository(context, state, access.repository.clone(), &access.secret);
+    let mut backups = node::open(context, node, repository, false).await?.backups;
+    for backup in backups.iter_mut().filter(|backup| backup.order_ms == 0) {
+        backup.order_ms = backup.created_at_ms;
+    }
+    Ok(backups)
+}
+
+/// Lists a remembered place with the first secret that opens it.
+async fn list_place(
+    context: &Context,
+    state: &State,
+    node: &Node,
+    place: &BackupPlace,
+    current: Option<&Backup>,
+) -> Result<(Access, Vec<v1::Snapshot>), ApiError> {
+    let mut failure = refused("no secret opens it");
+    for secret in known::secret_names(place, current) {
+        let access = Access { repository: place.repository(), secret: secret.to_owned() };
+        match list(context, state, node, &access).await {
+            Ok(backups) => return Ok((access, backups)),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+impl Catalog {
+    /// Looks only in the repository of `origin` if that names one.
+    pub(crate) async fn read(
+        context: &Context,
+        state: &State,
+        node: &Node,
+        origin: &v1::VolumeOrigin,
+    ) -> Result<Self, ApiError> {
+        let name = &origin.volume;
+        if !is_volume_name(name) {
+            return Err(ApiError::not_found("volume", name));
+        }
+
+        let mut catalog = Self::default();
+        if origin.repository.is_empty() {
+            catalog.read_remembered(context, state, node, name).await?;
+        } else {
+            check_repository(&origin.repository).map_err(refused)?;
+            let access = Access { repository: origin.repository.clone(), secret: origin.secret.clone() };
+            catalog.add(&access, list(context, state, node, &access).await?);
+
+            let own = state.volume(name).and_then(|volume| protection::backup_of(state, volume));
+            catalog.is_foreign = own.is_some_and(|own| own.repository(name) != origin.repository);
+            catalog.title = access.repository;
+        }
+
+        if catalog.title.starts_with('/') {
+            catalog.title = format!("{} on node {}", catalog.title, node.name);
+        }
+        Ok(catalog)
+    }
+
+    async fn read_remembered(
+        &mut self,
+        context: &Context,
+        state: &State,
+        node: &Node,
+        name: &str,
+    ) -> Result<(), ApiError> {
+        let volume_id = state.volume(name).map(|volume| volume.id);
+        let own = volume_id.map_or(&[][..], |id| places::of_volume(state, id));
+        let remembered: Vec<&BackupPlace> = places::of_removed(state, name).chain(own).collect();
+        let policy = current_policy(state, name);
+
+        self.title = match (policy, remembered.last(), volume_id) {
+            (Some(policy), ..) => policy.repository(name),
+            (None, Some(place), _) => place.repository(),
+            (None, None, Some(_)) => {
+                return Err(refused(format!(
+                    "volume {name} has no backups that the cluster knows of; see --from"
+                )));
+            }
+            (None, None, None) => return Err(ApiError::not_found("volume", name)),
+        };
+
+        let current = policy
+            .map(|policy| Access { repository: policy.repository(name), secret: policy.secret.clone() });
+        if let Some(access) = &current {
+            self.add(access, list(context, state, node, access).await?);
+        }
+        // Without a volume of this name, asking for it can only mean the one that had it.
+        if volume_id.is_some() {
+            self.set_apart(&places::renamed(state).remove(&self.title).unwrap_or_default());
+        }
+
+        let is_listed =
+            |place: &&BackupPlace| current.as_ref().is_some_and(|it| it.repository == place.repository());
+        let others: Vec<&BackupPlace> =
+            remembered.iter().copied().filter(|place| !is_listed(place)).collect();
+        let reads: Vec<_> =
+            others.iter().map(|place| list_place(context, state, node, place, policy)).collect();
+        let mut failures = BTreeMap::new();
+        for (place, outcome) in others.iter().zip(join_all(reads).await) {
+            match outcome {
+                Ok((access, mut backups)) => {
+                    backups.retain(|backup| backup.volume_id == place.volume_id);
+                    self.add(&access, backups);
+                }
+                Err(error) => drop(failures.insert(place.repository(), error.to_string())),
+            }
+        }
+
+        // A volume's own backups are what a restore means, if it has any.
+        let expected = if own.is_empty() { remembered } else { own.iter().collect() };
+        self.check_places(&expected, &failures);
+        if let Some(id) = volume_id {
+            self.claim(id, own);
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, access: &Access, backups: Vec<v1::Snapshot>) {
+        for backup in backups {
+            if self.access.insert(backup.name.clone(), access.clone()).is_none() {
+                self.backups.push(backup);
+            }
+        }
+        self.backups.sort_by_key(|backup| backup.order_ms);
+    }
+
+    fn set_apart(&mut self, renamed: &BTreeSet<u64>) {
+        self.of_renamed = self.backups.extract_if(.., |backup| renamed.contains(&backup.volume_id)).collect();
+    }
+
+    fn is_in(&self, backup: &v1::Snapshot, place: &BackupPlace) -> bool {
+        backup.volume_id == place.volume_id
+            && self.access.get(&backup.name).is_some_and(|access| access.repository == place.repository())
+    }
+
+    /// Notes the places that gave no backup. The last of `places` should have the latest.
+    fn check_places(&mut self, places: &[&BackupPlace], failures: &BTreeMap<String, String>) {
+        for place in places {
+            self.lacks_latest = None;
+            if self.backups.iter().any(|backup| self.is_in(backup, place)) {
+                continue;
+            }
+
+            let repository = place.repository();
+            let why = failures.get(&repository).map_or("they are not there", String::as_str);
+            let warning = format!("the backups in {repository} are out of reach: {why}");
+            self.lacks_latest = Some(warning.clone());
+            self.warnings.push(warning);
+        }
+    }
+
+    /// Counts the backups that the volume `id` has inherited by a rename as its own. The latest of them is of its data
+    /// since that rename, so it comes after what the volume had before.
+    fn claim(&mut self, id: u64, places: &[BackupPlace]) {
+        for place in places.iter().filter(|place| place.volume_id != id) {
+            let positions: Vec<usize> =
+                (0..self.backups.len()).filter(|at| self.is_in(&self.backups[*at], place)).collect();
+            for position in &positions {
+                self.backups[*position].volume_id = id;
+            }
+            if let (Some(latest), Some(at)) = (positions.last(), place.inherited_at) {
+                let latest = &mut self.backups[*latest];
+                latest.order_ms = latest.order_ms.max(at.0);
+            }
+        }
+        self.backups.sort_by_key(|backup| backup.order_ms);
+    }
+
+    /// The backups that `origin` may mean; see [`choose::candidates`].
+    pub(crate) fn candidates(
+        &self,
+        state: &State,
+        origin: &v1::VolumeOrigin,
+        until_ms: u64,
+    ) -> Result<Vec<v1::Snapshot>, ApiError> {
+        let id = &origin.snapshot;
+        if let Some(named) = self.of_renamed.iter().find(|backup| id.starts_with(&backup.name)) {
+            return Ok(vec![named.clone()]);
+        }
+
+        let wants_latest = id.is_empty() && until_ms == 0;
+        if wants_latest && let (Some(warning), Some(newest)) = (&self.lacks_latest, self.backups.last()) {
+            return Err(refused(format!(
+                "{warning}; to take an older one: ctl backup restore {}@{}",
+                origin.volume, newest.name
+            )));
+        }
+
+        let volume = state.volume(&origin.volume).filter(|_| !self.is_foreign);
+        choose::candidates(self.backups.clone(), volume.map(AsRef::as_ref), id, until_ms).map_err(|why| {
+            let reasons = self.warnings.iter().filter(|_| self.backups.is_empty()).map(String::as_str);
+            let all: Vec<&str> = [why.as_str()].into_iter().chain(reasons).collect();
+            refused(format!("{} {}", self.title, all.join("; ")))
+        })
+    }
+
+    /// What a node needs to fetch one of these backups for `volume`.
+    pub(crate) fn origin(&self, volume: &str, backup: &v1::Snapshot) -> v1::VolumeOrigin {
+        let access = self.access.get(&backup.name);
+        v1::VolumeOrigin {
+            volume: volume.to_owned(),
+            snapshot: backup.name.clone(),
+            is_backup: true,
+            repository: access.map(|access| access.repository.clone()).unwrap_or_default(),
+            secret: access.map(|access| access.secret.clone()).unwrap_or_default(),
+        }
+    }
+}
+
+/// Finds the one backup that `origin` means: the one that it names, or else the latest.
+pub(crate) async fn resolve(
+    context: &Context,
+    state: &State,
+    node: &Node,
+    origin: &v1::VolumeOrigin,
+) -> Result<v1::VolumeOrigin, ApiError> {
+    let catalog = Catalog::read(context, state, node, origin).await?;
+    let backup = catalog.candidates(state, origin, 0)?.pop().unwrap_or_default();
+    Ok(catalog.origin(&origin.volume, &backup))
+}
+
+#[cfg(test)]
+mod tests {
+    use controller_core::{Ids, Timestamp};
+
+    use super::*;
+
+    fn place(name: &str, volume_id: u64) -> BackupPlace {
+        BackupPlace {
+            destination: "/b".to_owned(),
+            name: name.to_owned(),
+            secret: String::new(),
+            volume_id,
+            node: Ids::new(1).node(),
+            inherited_at: None,
+        }
+    }
+
+    /// Each backup is named after its time.
+    fn catalog(backups: &[(&BackupPlace, u64)]) -> Catalog {
+        let mut catalog = Catalog::default();
+        for &(place, at) in backups {
+            let backup = v1::Snapshot {
+                name: format!("b{at}"),
+                created_at_ms: at,
+                order_ms: at,
+                volume_id: place.volume_id,
+                ..v1::Snapshot::default()
+            };
+            catalog.add(&Access { repository: place.repository(), secret: String::new() }, vec![backup]);
+        }
+        catalog
+    }
+
+    fn chosen(catalog: &Catalog, id: &str, until_ms: u64) -> Result<String, String> {
+        let origin =
+            v1::VolumeOrigin { volume: "v".to_owned(), snapshot: id.to_owned(), ..Default::default() };
+        let mut found =
+            catalog.candidates(&State::default(), &origin, until_ms).map_err(|error| error.to_string())?;
+        let origin = catalog.origin("v", &found.pop().unwrap());
+        Ok(format!("{}@{}", origin.repository, origin.snapshot))
+    }
+
+    #[test]
+    fn a_restore_finds_each_backup_under_the_name_that_it_was_made_with() {
+        let [old, new] = [place("old", 1), place("new", 1)];
+        let catalog = catalog(&[(&new, 30), (&old, 10), (&old, 20)]);
+        assert_eq!(chosen(&catalog, "", 0).unwrap(), "/b/new@b30");
+        assert_eq!(chosen(&catalog, "", 25).unwrap(), "/b/old@b20");
+        assert_eq!(chosen(&catalog, "b10", 0).unwrap(), "/b/old@b10");
+    }
+
+    #[test]
+    fn an_older_place_does_not_stand_in_for_the_latest_backup() {
+        let [old, new] = [place("old", 1), place("new", 1)];
+        let mut catalog = catalog(&[(&old, 10)]);
+        catalog.check_places(&[&old, &new], &BTreeMap::new());
+        assert!(chosen(&catalog, "", 0).unwrap_err().contains("ctl backup restore v@b10"));
+
+        catalog.check_places(&[&new, &old], &BTreeMap::new());
+        assert_eq!(chosen(&catalog, "", 0).unwrap(), "/b/old@b10");
+    }
+
+    #[test]
+    fn the_backups_of_a_renamed_volume_are_taken_only_by_their_ids() {
+        let mut catalog = catalog(&[(&place("v", 1), 10)]);
+        catalog.set_apart(&[1].into());
+        assert!(chosen(&catalog, "", 0).unwrap_err().contains("has no backups"));
+        assert!(chosen(&catalog, "", 15).unwrap_err().contains("has no backups"));
+        assert_eq!(chosen(&catalog, "b10", 0).unwrap(), "/b/v@b10");
+    }
+
+    #[test]
+    fn after_a_rename_over_a_volume_the_latest_backup_is_that_of_the_data() {
+        let replaced = place("v", 2);
+        let inherited = BackupPlace { inherited_at: Some(Timestamp(30)), ..place("old", 1) };
+        let mut catalog = catalog(&[(&inherited, 10), (&replaced, 20)]);
+        catalog.claim(2, &[replaced, inherited]);
+        assert_eq!(chosen(&catalog, "", 0).unwrap(), "/b/old@b10");
+    }
+}

@@ -1,0 +1,182 @@
+//! Where backups go and how they are found again: shares that vanish or hang, renames, retention, and the hook `after`.
+
+use std::path::Path;
+use std::process::Stdio;
+
+use itest::programs::Daemon;
+use itest::{programs, wait};
+
+use super::backups::file;
+use super::{App, TIMEOUT, on_nodes};
+
+const KEYS: &str = "RESTIC_PASSWORD=open-sesame\n";
+
+fn entries(folder: &Path) -> usize {
+    std::fs::read_dir(folder).map_or(0, Iterator::count)
+}
+
+fn status(app: &App<'_>) -> String {
+    programs::said(&programs::output(&mut app.command("status")))
+}
+
+fn wait_for_text(what: &str, text: &str, read: impl Fn() -> String) {
+    wait::until(what, TIMEOUT, || {
+        let said = read();
+        if said.contains(text) { Ok(()) } else { Err(said) }
+    });
+}
+
+/// Backs a volume up, and returns the ID of that backup.
+fn back_up(app: &App<'_>, volume: &str) -> String {
+    let made = app.ctl(&format!("volume backup {volume}"));
+    made.trim().rsplit('@').next().expect("it prints VOLUME@ID").to_owned()
+}
+
+#[test]
+fn nothing_is_written_where_backups_have_vanished_until_a_user_starts_over() {
+    on_nodes(1, |app| {
+        let [store, away] = ["store", "away"].map(|name| app.root().join(name));
+        let rename = |from, to| std::fs::rename(from, to).expect("/tmp is writable");
+        app.write("keys", KEYS);
+        app.ctl("volume create --node n0 --driver cluster data");
+        let enable = format!("backup enable {} --secret-file keys --at 03:00", store.display());
+        app.ctl(&enable);
+        back_up(app, "data");
+
+        rename(&store, &away);
+        std::fs::create_dir(&store).expect("/tmp is writable");
+        app.ctl("volume create --node n0 --driver cluster newer");
+        let start_over = format!("backup start-over {}", store.display());
+        for line in ["volume backup data", "volume backup newer", "backup create", &enable] {
+            app.refused(line, &start_over);
+        }
+        assert_eq!(entries(&store), 0);
+        assert!(status(app).contains(&start_over), "{}", status(app));
+
+        app.ctl(&start_over);
+        app.laptop.wait_for_success("volume backup data");
+        wait_for_text("the new repository is an event", "backups begin in the new repository", || {
+            app.ctl("events --cluster --since 1h")
+        });
+
+        // The first share is back, and hides what was written below its mount point.
+        std::fs::remove_dir_all(&store).expect("/tmp is writable");
+        rename(&away, &store);
+        app.refused("volume backup data", "were replaced by others");
+        assert_eq!(entries(&store.join("data/snapshots")), 1);
+    });
+}
+
+#[test]
+fn backups_follow_a_volume_through_a_rename_and_not_its_old_name() {
+    on_nodes(1, |app| {
+        app.write("keys", KEYS);
+        app.ctl("secret create keys keys");
+        let to = app.root().join("store");
+        let create = format!(
+            "volume create --node n0 --driver cluster --opt backup-to={} --opt backup-secret=keys old",
+            to.display()
+        );
+        app.ctl(&create);
+        app.on_volume("n0", "old", "echo monday >rows");
+        let monday = back_up(app, "old");
+
+        app.ctl("volume rename old new");
+        app.ctl(&create);
+        assert!(!app.ctl("volume snapshot ls old").contains(&monday));
+        app.refused("volume restore old", "has no backups");
+
+        assert!(app.ctl("volume snapshot ls new").contains(&monday));
+        app.on_volume("n0", "new", "echo tuesday >rows");
+        let tuesday = back_up(app, "new");
+        assert!(app.ctl("volume restore --dry-run new").contains(&tuesday));
+        app.ctl(&format!("volume restore new@{monday} --as beside"));
+        assert_eq!(app.on_volume("n0", "beside", "cat rows"), "monday\n");
+
+        app.ctl("volume verify new");
+        std::fs::remove_dir_all(to.join("old")).expect("it has backups");
+        app.refused("volume verify new", "cannot check the earlier backups");
+    });
+}
+
+#[test]
+fn what_retention_deletes_is_an_event() {
+    on_nodes(1, |app| {
+        app.write("keys", KEYS);
+        app.ctl("secret create keys keys");
+        let to = app.root().join("store");
+        let options =
+            format!("--opt backup-to={} --opt backup-secret=keys --opt backup-keep=1", to.display());
+        app.ctl(&format!("volume create --node n0 --driver cluster {options} data"));
+        let first = back_up(app, "data");
+        let second = back_up(app, "data");
+
+        let listed = app.ctl("volume snapshot ls data");
+        assert!(!listed.contains(&first) && listed.contains(&second), "{listed}");
+        wait_for_text("the deletion is an event", &first, || app.ctl("events --cluster --since 1h"));
+    });
+}
+
+#[test]
+fn after_runs_when_before_fails_and_when_the_agent_is_killed() {
+    on_nodes(1, |app| {
+        app.write("keys", KEYS);
+        let before = "touch /maintenance; test ! -e /broken || exit 1; while test -e /slow; do touch /maintenance; sleep 0.1; done";
+        app.deploy(&file(&format!(
+            "{{x-backup: {{to: {}/store, secret: keys, before: '{before}', after: 'rm /maintenance; echo >>/afters'}}}}",
+            app.root().display()
+        )));
+        // The schedule then has nothing to do for a day.
+        back_up(app, "app_data");
+
+        app.sh("app_db.1", "touch /broken");
+        app.refused("volume backup app_data", "exited with code 1");
+        app.sh("app_db.1", "test ! -e /maintenance; rm /broken /afters; touch /slow");
+
+        app.ctl("cluster update --lost-after 300s");
+        let _backup =
+            Daemon(app.command("volume backup app_data").stderr(Stdio::null()).spawn().expect("ctl starts"));
+        app.laptop.wait_for_success("exec app_db.1 test -e /maintenance");
+        app.cluster.nodes[0].kill_agent();
+        app.cluster.nodes[0].start_agent();
+
+        app.laptop.wait_for_success("exec app_db.1 test -e /afters");
+        assert_eq!(app.sh("app_db.1", "test ! -e /maintenance; wc -l </afters").trim(), "1");
+    });
+}
+
+#[test]
+fn a_share_that_hangs_fails_only_its_own_backups() {
+    // A FUSE mount without a server answers no call.
+    const HANG: &str = "mkdir $0; exec 7<>/dev/fuse; mount -i -t fuse -o fd=7,rootmode=40000,user_id=0,group_id=0 dead $0; \
+                        touch $0.mounted; exec sleep 999";
+    on_nodes(1, |app| {
+        app.write("keys", KEYS);
+        app.ctl("secret create keys keys");
+        let [dead, alive] = ["dead", "alive"].map(|name| app.root().join(name));
+        let share = app.cluster.nodes[0].command("sh").args(["-ec", HANG]).arg(&dead).spawn();
+        let _share = Daemon(share.expect("sh starts"));
+        wait::until("the share is mounted", TIMEOUT, || {
+            std::fs::metadata(dead.with_extension("mounted")).map_err(|error| error.to_string())
+        });
+
+        let create = |name: &str, to: &Path| {
+            let options = format!("--opt backup-to={} --opt backup-secret=keys", to.display());
+            app.ctl(&format!("volume create --node n0 --driver cluster {options} {name}"));
+        };
+        let mut hanging = Vec::new();
+        for name in ["a", "b", "c"] {
+            create(name, &dead);
+            let mut backup = app.command(&format!("volume backup {name}"));
+            hanging.push(std::thread::spawn(move || programs::said(&programs::output(&mut backup))));
+        }
+
+        create("other", &alive);
+        back_up(app, "other");
+        for backup in hanging {
+            let said = backup.join().expect("ctl ends");
+            assert!(said.contains("dead does not answer"), "{said}");
+        }
+        wait_for_text("status names the share", "dead does not answer", || status(app));
+    });
+}
