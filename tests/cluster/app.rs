@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use itest::cluster::{Cluster, PowerCuts};
 use itest::ctl::Ctl;
+use itest::disk::Disk;
 use itest::host::{Host, Lan};
 use itest::{programs, stand_ins, suite, wait};
 use serde_json::Value;
@@ -32,23 +33,33 @@ pub(crate) fn rounds(under_stress: usize) -> usize {
 
 /// Runs a test on the nodes `n0` and so on, which have busybox.
 pub(crate) fn on_nodes(count: usize, test: impl FnOnce(&mut App<'_>)) {
-    with_app(count, PowerCuts::KeepWrites, test);
+    with_app(crate::scratch().path(), count, PowerCuts::KeepWrites, test);
 }
 
 /// As [`on_nodes`], with disks that a power cut takes unsynced writes from.
 pub(crate) fn on_disks(count: usize, test: impl FnOnce(&mut App<'_>)) {
-    with_app(count, PowerCuts::LoseUnsyncedWrites, test);
+    with_app(crate::scratch().path(), count, PowerCuts::LoseUnsyncedWrites, test);
 }
 
-fn with_app(count: usize, power_cuts: PowerCuts, test: impl FnOnce(&mut App<'_>)) {
-    let lan = Lan::new();
+/// As [`on_nodes`], with a disk of so many MiB for each node, which the test can fill.
+pub(crate) fn on_sized_disks(count: usize, mebibytes: u64, test: impl FnOnce(&mut App<'_>, &[Disk])) {
     let dir = crate::scratch();
+    let make = |node| {
+        let image = dir.path().join(format!("n{node}.ext4"));
+        Disk::make(&image, &dir.path().join(format!("n{node}")), mebibytes)
+    };
+    let disks: Vec<Disk> = (0..count).map(make).collect();
+    with_app(dir.path(), count, PowerCuts::KeepWrites, |app| test(app, &disks));
+}
+
+fn with_app(dir: &Path, count: usize, power_cuts: PowerCuts, test: impl FnOnce(&mut App<'_>)) {
+    let lan = Lan::new();
     let hosts = lan.hosts(count + 1);
     let laptop = lan.host("laptop");
-    let project = dir.path().join("laptop/app");
+    let project = dir.join("laptop/app");
     std::fs::create_dir_all(&project).expect("/tmp is writable");
-    let cluster = start_cluster(&hosts, dir.path(), power_cuts);
-    let laptop = cluster.client(&laptop, &dir.path().join("laptop"));
+    let cluster = start_cluster(&hosts, dir, power_cuts);
+    let laptop = cluster.client(&laptop, &dir.join("laptop"));
     test(&mut App { cluster, lan: &lan, hosts: &hosts, laptop, project });
 }
 

@@ -111,7 +111,7 @@ impl ClusterVolumes {
             let room = Room::on(self.store().root()).unwrap_or_default();
             tokio::time::sleep(space::time_to_reach(&room, Level::Full).max(MIN_PAUSE)).await;
 
-            if let Err(error) = self.expire().await {
+            if let Err(error) = self.expire_trash().await {
                 problems::failed("trash", "cannot delete an expired entry of the trash", &error);
             }
             self.0.engine.relieve_disk();
@@ -126,7 +126,7 @@ impl ClusterVolumes {
         }
     }
 
-    async fn expire(&self) -> Result<(), VolumeError> {
+    async fn expire_trash(&self) -> Result<(), VolumeError> {
         // Until the controllers have spoken, any entry may be one that they have chosen.
         if self.identity().is_ok() && self.0.assigned.borrow().is_none() {
             return Ok(());

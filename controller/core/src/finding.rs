@@ -11,7 +11,7 @@ use crate::text::one_line;
 use crate::time::Timestamp;
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 37] = [
+pub const CHECKS: [&str; 38] = [
     "no-leader",
     "recovery",
     "many-nodes-down",

@@ -15,15 +15,18 @@ mod surroundings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
+use itest::disk::Disk;
 use itest::rng::Rng;
 use itest::{programs, suite};
 use serde_json::Value;
 
 use self::client::Rows;
 use self::steps::{Effect, STEPS};
-use super::{App, on_nodes};
+use super::App;
+use crate::app::on_sized_disks;
 
 const NODES: usize = 3;
+const DISK_MIB: u64 = 16 << 10;
 const STACKS: [&str; 2] = ["shop", "blog"];
 /// The exit code of `timeout`.
 const TIMED_OUT: i32 = 124;
@@ -50,6 +53,8 @@ struct Backup {
 
 struct Drill<'a, 'h> {
     app: &'a mut App<'h>,
+    /// By node.
+    disks: &'a [Disk],
     rng: Rng,
     script: Vec<String>,
     /// By volume.
@@ -67,9 +72,10 @@ struct Drill<'a, 'h> {
 
 #[test]
 fn no_command_loses_data() {
-    on_nodes(NODES, |app| {
+    on_sized_disks(NODES, DISK_MIB, |app, disks| {
         let mut drill = Drill {
             app,
+            disks,
             rng: Rng::new(suite::seed()),
             script: Vec::new(),
             data: BTreeMap::new(),

@@ -79,8 +79,6 @@ impl Drill<'_, '_> {
     /// Fails until the cluster is healthy and at rest.
     fn follow_advice(&mut self, advised: &mut BTreeMap<String, Instant>) -> Result<(), String> {
         let mut findings = self.findings()?;
-        // The nodes are on the machine's disk.
-        findings.retain(|it| it["check"] != "disk" || it["object_type"] != "node");
         findings.retain(|it| {
             it["check"] == "volume-lost"
                 || it["severity"] != "info" && !INCIDENTS.iter().any(|check| it["check"] == *check)

@@ -32,6 +32,7 @@ impl Drill<'_, '_> {
         let Some(mut volume) = self.mounts.remove(stack) else { return };
         let rows = self.data(&volume).rows.clone();
         let way = self.rng.index(4);
+        let backup = if way == 1 { self.back_up_for_rename(&volume) } else { None };
         if way < 2 {
             self.ctl(&format!("stack rm {stack}"));
         } else {
@@ -46,6 +47,13 @@ impl Drill<'_, '_> {
             self.ctl(&format!("volume undelete {volume}"));
         }
         self.deploy(stack, &volume);
+        if let Some(id) = backup {
+            let listed = self.ctl(&format!("backup ls --volume {volume}"));
+            assert!(
+                listed.is_some_and(|listed| listed.contains(&id)),
+                "a rename has cut {volume} off from its backups"
+            );
+        }
         if way == 3 {
             self.settle();
             self.ctl(&format!("volume undelete {volume}"));
@@ -53,8 +61,15 @@ impl Drill<'_, '_> {
         self.expect(&volume, rows);
     }
 
+    /// The ID of a new backup of a volume, if that has a destination.
+    fn back_up_for_rename(&mut self, volume: &str) -> Option<String> {
+        let said = self.ctl(&format!("backup create --volume {volume}"))?;
+        self.note_backups(Some(said));
+        self.backups.last().map(|backup| backup.id.clone())
+    }
+
     /// Notes each `VOLUME@ID` that a command has printed.
-    fn note_backups(&mut self, said: Option<String>) {
+    pub(super) fn note_backups(&mut self, said: Option<String>) {
         for (volume, id) in
             said.unwrap_or_default().split_whitespace().filter_map(|word| word.split_once('@'))
         {

@@ -115,6 +115,8 @@ pub(super) const STEPS: &[Step] = &[
     keeps("network", 4, &[], |drill| drill.disturb_network()),
     keeps("clock", 3, &[], |drill| drill.set_clock()),
     risks("lost-mount", 2, &[], |drill| drill.lose_mount()),
+    risks("lost-store", 2, &[], |drill| drill.lose_backup_store()),
+    risks("short-disk", 3, &[], |drill| drill.restore_on_short_disk()),
     risks("second-stack", 3, &[], |drill| drill.deploy_second_stack()),
     risks("preview", 3, &[], |drill| drill.deploy_preview()),
     risks("other-volume", 3, &[], |drill| drill.change_volume()),

@@ -1,9 +1,10 @@
-//! What happens around the cluster: mounts that vanish, clocks that jump, and a job whose effect is seen from outside.
+//! What happens around the cluster: mounts that vanish, disks that fill, clocks that jump, and a job whose effect is seen from outside.
 
 use std::net::TcpListener;
+use std::path::PathBuf;
 
 use super::faults::Fault;
-use super::{Drill, NODES};
+use super::{DISK_MIB, Drill, NODES};
 use crate::volumes::mounts::{self, Disk};
 
 /// Counts the runs of a job that is to run once: each connects to the drill.
@@ -61,6 +62,69 @@ impl Drill<'_, '_> {
         }
         self.ctl(&format!("stack rm {stack}"));
         self.is_settled = false;
+    }
+
+    /// The share with the cluster's backups is not mounted one night.
+    pub(super) fn lose_backup_store(&mut self) {
+        let store = PathBuf::from(self.store()).join("all");
+        if self.ctl(&format!("backup enable {} --secret-file keys --keep 7d", store.display())).is_none() {
+            return;
+        }
+        let said = self.ctl("backup create");
+        self.note_backups(said);
+
+        self.note(format!("# {} is an empty mount point", store.display()));
+        let away = store.with_file_name("unmounted");
+        std::fs::rename(&store, &away).expect("it has backups");
+        std::fs::create_dir(&store).expect("/tmp is writable");
+        assert!(self.ctl("backup create").is_none(), "a backup succeeds without its destination");
+        std::fs::remove_dir(&store).expect("nothing was written below the mount point");
+
+        self.note("# it is mounted again".to_owned());
+        std::fs::rename(&away, &store).expect("it was moved away");
+        let said = self.ctl("backup create");
+        self.note_backups(said);
+        self.is_settled = false;
+    }
+
+    /// A restore on a disk that is nearly full is refused, or keeps its promise that it can be undone.
+    pub(super) fn restore_on_short_disk(&mut self) {
+        let volume = self.any_volume();
+        let row = self.row(&volume);
+        let Some(node) = self.app.cluster.nodes.iter().position(|node| row["node"] == node.name) else {
+            return;
+        };
+        let said = self.ctl(&format!("backup create --volume {volume}"));
+        if said.is_none() {
+            return;
+        }
+        self.note_backups(said);
+        let backed_up = self.data(&volume).rows.clone();
+        self.is_settled = false;
+        self.settle();
+        let current = self.data(&volume).rows.clone();
+
+        // Each of these leaves more than the 2 % below which the trash gives way.
+        let per_mille = *self.rng.pick(&[25, 40, 80]);
+        self.note(format!("# the disk of n{node} has {per_mille} per mille left"));
+        let trash_before = self.trash_keys();
+        self.disks[node].leave((DISK_MIB << 20) / 1000 * per_mille);
+        let is_restored = self.ctl(&format!("backup restore --yes --volume {volume}")).is_some();
+        std::thread::sleep(std::time::Duration::from_secs(5));
+        self.disks[node].free();
+
+        let trash = self.trash_keys();
+        assert!(trash_before.iter().all(|key| trash.contains(key)), "a restore has pushed out the trash");
+        if is_restored {
+            self.expect(&volume, backed_up);
+            self.settle();
+            assert!(self.ctl(&format!("volume undelete {volume}")).is_some(), "the restore cannot be undone");
+            self.expect(&volume, current);
+        }
+    }
+
+    fn trash_keys(&self) -> Vec<String> {
+        self.list("volume trash").iter().map(|entry| itest::ctl::text(entry, "key")).collect()
     }
 
     /// A node's agent runs with a wrong clock until the next judgement.
