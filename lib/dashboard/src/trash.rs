@@ -15,6 +15,9 @@ pub(crate) struct Entry {
     pub(crate) node: String,
     pub(crate) key: String,
     pub(crate) volume: v1::DiskVolume,
+    pub(crate) cause: &'static str,
+    /// `None` until the node has measured it.
+    pub(crate) used_bytes: Option<u64>,
     pub(crate) removed_at_ms: u64,
     pub(crate) expires_at_ms: u64,
 }
@@ -53,12 +56,14 @@ async fn of_node(view: &View, node: &v1::Node) -> Result<Vec<Entry>> {
     }
     let mut client = VolumesClient::new(view.agent(&node.name).with_timeout(NODE_TIMEOUT));
     let entries = client.list_trash(v1::ListTrashRequest {}).await?.into_inner().entries;
-    let entry = |v1::TrashEntry { key, volume, removed_at_ms, expires_at_ms, .. }| Entry {
+    let entry = |listed: v1::TrashEntry| Entry {
         node: node.name.clone(),
-        key,
-        volume: volume.unwrap_or_default(),
-        removed_at_ms,
-        expires_at_ms,
+        cause: views::volume::trash_cause(&listed),
+        used_bytes: listed.used_bytes,
+        removed_at_ms: listed.removed_at_ms,
+        expires_at_ms: listed.expires_at_ms,
+        key: listed.key,
+        volume: listed.volume.unwrap_or_default(),
     };
     Ok(entries.into_iter().map(entry).collect())
 }

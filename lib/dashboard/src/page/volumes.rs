@@ -150,12 +150,15 @@ pub(super) async fn trash(view: &View) -> Result<Page> {
     };
     let listing = Listing::new(&view.url, entries, |it| format!("{} {}", it.volume.name, it.node));
     let headings = html! {
-        th { "Volume" } th.wide { "Node" } th { "Removed" } th.wide { "Expires" } th { span.hidden { "Actions" } }
+        th { "Volume" } th.wide { "Node" } th.wide { "Cause" } th.wide { "Size" }
+        th { "Removed" } th.wide { "Expires" } th { span.hidden { "Actions" } }
     };
     let table = list::table(&headings, &listing.items, |entry| {
         html! {
             td.prose title=(entry.key) { (entry.volume.name) @if !entry.volume.is_live { " " span.tag { "copy" } } }
             td.wide { (ui::link("nodes", &entry.node)) }
+            td.wide { (entry.cause) }
+            td.wide { (entry.used_bytes.map(views::bytes).unwrap_or_default()) }
             td { (ui::ago(entry.removed_at_ms)) }
             td.wide.muted { (ui::ago(entry.expires_at_ms)) }
             td.actions {
