@@ -186,9 +186,17 @@ impl ClusterVolumes {
     }
 
     async fn save(&self, parts: &mut [Part], mut coordinator: Option<&mut Coordinator>) -> Result<(), Fault> {
+        let is_coordinated = coordinator.is_some();
         let began = Instant::now();
         for part in parts.iter_mut() {
-            self.prepare(part).await?;
+            let prepared = self.prepare(part).await;
+            // This failure is the volume's own, as when its store is full, so no coordinator reports it.
+            if let Err(fault) = &prepared
+                && is_coordinated
+            {
+                self.report(Vec::from_iter(backup_report(&part.assigned, Err(fault)))).await;
+            }
+            prepared?;
         }
         let limit = MIN_FREEZE_LIMIT.max(2 * began.elapsed());
 
@@ -206,7 +214,14 @@ impl ClusterVolumes {
         }
 
         for part in parts.iter_mut().filter(|part| part.stored.is_image) {
-            part.id = part.repository.back_up(&part.snapshot_parent(), &part.new).await?;
+            let saved =
+                part.repository.back_up(&part.snapshot_parent(), &part.new).await.map_err(Fault::from);
+            if let Err(fault) = &saved
+                && is_coordinated
+            {
+                self.report(Vec::from_iter(backup_report(&part.assigned, Err(fault)))).await;
+            }
+            part.id = saved?;
         }
         Ok(())
     }

@@ -92,9 +92,7 @@ pub enum Fault {
     #[error(transparent)]
     NoRoom(#[from] Box<NoRoom>),
     /// The node's disk cannot hold both a volume and the data that is to replace it.
-    #[error(
-        "{0}. To give up the current data instead, `ctl volume rm --now` it and let the deploy create it empty"
-    )]
+    #[error("{0}. Or restore it on a node that has room, with --node")]
     NoRoomForBoth(Box<NoRoom>),
     /// The gate has not permitted an act on the volume of this name.
     #[error(
@@ -305,6 +303,7 @@ impl ClusterVolumes {
                 Some(Ok(name)) = workers.join_next() => {
                     running.remove(&name);
                     self.0.memory.lock().remove(&name);
+                    agent_base::problems::clear(&repository::damage_subject(&name));
                 }
             }
         }

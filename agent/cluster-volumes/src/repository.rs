@@ -7,6 +7,7 @@ pub(crate) mod retention;
 
 use std::sync::Arc;
 
+use agent_base::problems;
 use agent_engine::storage::restic::{Backup, Repository, Sighting};
 use data_gate::backups::{self, Found};
 use proto::v1::{
@@ -66,6 +67,20 @@ impl Vanished {
             "{self}; {remedy}, or go on without them: ctl backup start-over {destination}"
         ))
     }
+}
+
+/// The subject of the problem that a failed check leaves, until one succeeds or the volume has left the node.
+pub(crate) fn damage_subject(volume: &str) -> String {
+    format!("backups of {volume}")
+}
+
+/// A new backup builds on what its repository has, so making one mends no damage.
+fn damage_advice(volume: &str, location: &str) -> String {
+    format!(
+        "If {location} is damaged, new backups there are too: move it aside, run `ctl backup start-over {}` and `ctl backup \
+         create --volume {volume}`. Then check again: ctl backup verify --volume {volume}",
+        destination(location)
+    )
 }
 
 /// The folder or bucket that a repository is in.
@@ -261,8 +276,20 @@ impl ClusterVolumes {
             return Err(Fault::refused(format!("this node has no backups of volume {volume}")));
         }
         for repository in repositories {
-            repository.verify().await?;
+            let Err(fault) = repository.verify().await.map_err(Fault::from) else { continue };
+            if fault.is_interruption() {
+                return Err(fault);
+            }
+
+            let advice = damage_advice(volume, repository.location());
+            problems::set(
+                &damage_subject(volume),
+                [format!("the backups of volume {volume} failed their check. {advice}")],
+            );
+            return Err(Fault::refused(format!("{fault}. {advice}")));
         }
+
+        problems::clear(&damage_subject(volume));
         Ok(())
     }
 }

@@ -42,6 +42,15 @@ impl ClusterVolumes {
         }
     }
 
+    /// Reports the trash before the controllers hear that a volume is gone. The plan of a deploy that follows at once can
+    /// then warn that the volume starts empty. After a failure, the regular report follows.
+    pub(super) async fn report_trash_now(&self, volume: &str) {
+        let is_in_trash = self.store().trash_entries().iter().any(|entry| entry.name == volume);
+        if is_in_trash && *self.0.knows_disks.borrow() {
+            let _ = self.send_report(self.trash_contents(), &[]).await;
+        }
+    }
+
     /// Without what changes as time passes, which the controllers do not keep.
     fn trash_contents(&self) -> ReportTrashRequest {
         let mut entries = Vec::new();

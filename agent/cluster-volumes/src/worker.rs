@@ -34,6 +34,7 @@ impl ClusterVolumes {
                     Ok(Box::pin(self.pull(&assigned, &mut puller)).await)
                 }
                 Ok(()) => {
+                    self.report_trash_now(name).await;
                     self.report(vec![report(&assigned, Kind::Cleaned)]).await;
                     Ok(None)
                 }
@@ -93,6 +94,7 @@ impl ClusterVolumes {
                 (Step::Refuse(why), _) => return Err(Fault::refused(why)),
                 (Step::Missing, _) => {
                     if *self.0.knows_disks.borrow() {
+                        self.report_trash_now(name).await;
                         self.report(vec![report(assigned, Kind::Missing)]).await;
                     }
                     return Err(Fault::refused("its data is missing on the node"));
@@ -173,7 +175,11 @@ impl ClusterVolumes {
         labels.remove(container_spec::task::SLOT_LABEL);
         labels.extend(assigned.labels.clone());
         let mark = Mark { needs_lease: assigned.lease_ms != 0, ..mark(assigned, MarkRole::Live) };
-        Ok(self.store().rename(&assigned.replacement, &assigned.name, Some(mark), Some(labels)).await?)
+        self.store().rename(&assigned.replacement, &assigned.name, Some(mark), Some(labels)).await?;
+
+        // A warning about files that were found without a record advises this very step.
+        agent_base::problems::clear(&format!("volume {}", assigned.name));
+        Ok(())
     }
 
     /// A copy goes to the trash in its newest complete state, if it has one.

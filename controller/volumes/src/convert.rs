@@ -74,6 +74,8 @@ pub fn shown(state: &State, groups: &Groups<'_>, volume: &Volume, now: Timestamp
             .map(|backup| backup.repository(&volume.name))
             .unwrap_or_default(),
         backup_at_ms: volume.backups.last.as_ref().map_or(0, |last| last.at.0),
+        has_backups: volume.backups.last.is_some()
+            || !protection::places::of_volume(state, volume.id).is_empty(),
         problems: problems(state, groups, volume, now),
         is_plain: !volume.is_cluster_wide(),
         owner: owner::stack_of(volume).to_owned(),

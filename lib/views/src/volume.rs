@@ -199,6 +199,7 @@ impl ClusterDetails {
         let backup_age = match volume.backup_at_ms {
             _ if repository.is_none() => String::new(),
             _ if problems.iter().any(|problem| problem.starts_with("backup failed")) => "failed".to_owned(),
+            0 if volume.has_backups => "earlier".to_owned(),
             0 => "none yet".to_owned(),
             at => time::age(at, now_ms),
         };

@@ -50,6 +50,9 @@ fn nothing_is_written_where_backups_have_vanished_until_a_user_starts_over() {
         for line in ["volume backup data", "volume backup newer", "backup create", &enable] {
             app.refused(line, &start_over);
         }
+        for line in ["backup ls --volume data", "backup verify --volume data", "backup ls --state-only"] {
+            app.refused(line, "are gone; mount that folder");
+        }
         assert_eq!(entries(&store), 0);
         assert!(status(app).contains(&start_over), "{}", status(app));
 
@@ -178,5 +181,67 @@ fn a_share_that_hangs_fails_only_its_own_backups() {
             assert!(said.contains("dead does not answer"), "{said}");
         }
         wait_for_text("status names the share", "dead does not answer", || status(app));
+    });
+}
+
+#[test]
+fn a_renamed_stack_that_is_removed_by_mistake_finds_its_trash_and_its_backups() {
+    on_nodes(1, |app| {
+        app.write("keys", KEYS);
+        app.deploy(&file(""));
+        app.add_row("monday");
+        app.ctl(&format!("backup enable {}/store --secret-file keys --at 03:00", app.root().display()));
+        app.laptop.wait_for_success("backup create --stack app");
+
+        app.ctl("stack rm app");
+        app.ctl("volume rename app_data shop_data");
+        app.ctl("deploy --yes -p shop");
+        wait_for_text("the cluster's restore has the backup", "shop_data@", || {
+            programs::said(&programs::output(&mut app.command("backup restore --dry-run")))
+        });
+
+        app.ctl("stack rm --volumes --force shop");
+        let plan = app.said("deploy --yes -p shop");
+        assert!(plan.contains("ctl volume undelete shop_data"), "{plan}");
+        app.ctl("volume undelete --stack shop");
+        app.laptop.wait_for_output("exec shop_db.1 cat /data/rows", "monday");
+        let listed = app.ctl("backup ls --stack shop");
+        assert!(listed.contains("this volume") && !listed.contains("an earlier volume"), "{listed}");
+    });
+}
+
+#[test]
+fn a_full_store_and_a_damaged_repository_are_findings_whose_advice_works() {
+    on_nodes(1, |app| {
+        let store = app.root().join("store");
+        let disk = itest::disk::Disk::make(&app.root().join("nas"), &store, 64);
+        // The node has mounts of its own.
+        let mut mount = app.cluster.nodes[0].command("mount");
+        let device =
+            programs::succeed(std::process::Command::new("findmnt").args(["-no", "SOURCE"]).arg(&store));
+        programs::succeed(mount.arg(device.trim()).arg(&store));
+        app.write("keys", KEYS);
+        app.deploy(&file(""));
+        app.ctl(&format!("backup enable {} --secret-file keys --at 03:00", store.display()));
+        app.laptop.wait_for_success("backup create --stack app");
+
+        app.sh("app_db.1", "head -c 4m /dev/urandom >/data/table");
+        disk.fill(1 << 20);
+        app.refused("backup create --stack app", "no space left");
+        assert!(status(app).contains("backup failed"), "{}", status(app));
+        disk.free();
+
+        let repository = store.join("app_data");
+        let damage = "for pack in data/*/*; do echo damaged | dd of=$pack conv=notrunc 2>/dev/null; done";
+        programs::succeed(std::process::Command::new("sh").args(["-ec", damage]).current_dir(&repository));
+        let start_over = format!("backup start-over {}", store.display());
+        app.refused("backup verify --volume app_data", &start_over);
+        wait_for_text("the damage is a finding", "failed their check", || status(app));
+
+        std::fs::rename(&repository, store.join("damaged")).expect("it has backups");
+        app.ctl(&start_over);
+        app.laptop.wait_for_success("backup create --volume app_data");
+        app.ctl("backup verify --volume app_data");
+        itest::wait::until_true("the finding ends", || !status(app).contains("failed their check"));
     });
 }

@@ -79,6 +79,7 @@ impl Backups for Context {
         let state = self.store.state();
         let origin = request.into_inner();
         let catalog = Catalog::read(self, &state, node::near(&state, &origin.volume)?, &origin).await?;
+        catalog.check_not_vanished()?;
         Ok(Response::new(v1::ListBackupsResponse { backups: catalog.backups }))
     }
 

@@ -6,7 +6,7 @@ use container_spec::mount::backup::{Backup, check_repository};
 use container_spec::mount::is_volume_name;
 use controller_api::error::ApiError;
 use controller_core::object::protection::BackupPlace;
-use controller_core::volume::protection::{self, places};
+use controller_core::volume::protection::{self, places, repositories};
 use controller_core::{Node, State};
 use futures::future::join_all;
 use proto::v1;
@@ -34,6 +34,8 @@ pub(crate) struct Catalog {
     access: BTreeMap<String, Access>,
     /// The warning about the place with the latest backup, if there is one.
     lacks_latest: Option<String>,
+    /// A repository that this node has to find, and that gave none of the backups that were made there.
+    vanished: Option<String>,
     /// Where it has looked, for messages.
     title: String,
     /// The caller has named a repository, and it is not the volume's own.
@@ -165,10 +167,26 @@ impl Catalog {
         // A volume's own backups are what a restore means, if it has any.
         let expected = if own.is_empty() { remembered } else { own.iter().collect() };
         self.check_places(&expected, &failures);
+        if let Some(repository) = expected.last().map(|place| place.repository())
+            && self.backups.is_empty()
+            && !failures.contains_key(&repository)
+            && repositories::expected(state, &repository, &node.id).is_some()
+        {
+            self.vanished = Some(repository);
+        }
+
         if let Some(id) = volume_id {
             self.claim(id, own);
         }
         Ok(())
+    }
+
+    /// Fails if backups were made and are gone. An empty list would say that there never were any.
+    pub(crate) fn check_not_vanished(&self) -> Result<(), ApiError> {
+        match &self.vanished {
+            Some(repository) => Err(vanished(repository)),
+            None => Ok(()),
+        }
     }
 
     fn add(&mut self, access: &Access, backups: Vec<v1::Snapshot>) {
@@ -261,6 +279,15 @@ impl Catalog {
             secret: access.map(|access| access.secret.clone()).unwrap_or_default(),
         }
     }
+}
+
+/// The error for a repository that has had backups, and has none now.
+pub(crate) fn vanished(repository: &str) -> ApiError {
+    let destination = repository.rsplit_once('/').map_or(repository, |(destination, _)| destination);
+    let remedy = if repository.starts_with('/') { "mount that folder" } else { "bring that bucket back" };
+    refused(format!(
+        "the backups in {repository} are gone; {remedy}, or go on without them: ctl backup start-over {destination}"
+    ))
 }
 
 /// Finds the one backup that `origin` means: the one that it names, or else the latest.

@@ -65,6 +65,12 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
     list::check_place(&choice.scope, &args.place)?;
     check_new_name(&choice.scope, args.new_name.as_deref())?;
     let known = cluster::known(global).await?;
+    if let Some(name) = &args.new_name
+        && known.iter().any(|volume| volume.name == *name && !volume.is_removed && !volume.is_lost)
+    {
+        return Err(usage(format!("volume {name} exists already; --as needs a new name")));
+    }
+
     let plan = make_plan(global, &choice, &args.place, &known).await?;
     if let Some(name) = &args.backup {
         check_has_backup(&choice.scope, &plan, name)?;

@@ -50,8 +50,9 @@ pub(super) async fn run(global: &Global, selection: Selection) -> Result<(), Com
     if failed == 0 {
         return Ok(());
     }
-    Err(CommandError::new(Kind::NotConverged, format!("{failed} of {} checks failed", rows.len()))
-        .hint(format!("mend the cause, then make a new backup:  ctl {}", scope.command("create").join(" "))))
+    Err(CommandError::new(Kind::NotConverged, format!("{failed} of {} checks failed", rows.len())).hint(
+        format!("do as each failure says, then check again:  ctl {}", scope.command("verify").join(" ")),
+    ))
 }
 
 /// Returns the number of backups that were read.

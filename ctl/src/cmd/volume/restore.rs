@@ -157,7 +157,11 @@ pub(in crate::cmd) async fn in_place(
     if !when.dry_run {
         let names: Vec<String> = restored.backups.into_iter().map(|one| one.volume).collect();
         undo.print(global, &names).await;
-        super::moving::wait_for_tasks(global, &mut cluster::client(global).await?, &names).await?;
+        let started =
+            super::moving::wait_for_tasks(global, &mut cluster::client(global).await?, &names).await;
+        started.map_err(|error| {
+            error.hint("the restore is not called off, and ends by itself once that is mended:  ctl status")
+        })?;
     }
     Ok(ExitCode::SUCCESS)
 }

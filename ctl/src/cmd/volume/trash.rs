@@ -97,9 +97,8 @@ pub(super) async fn list(global: &Global, scope: super::Scope) -> Result<ExitCod
 
 pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<ExitCode, CommandError> {
     let all = search(global).await?;
-    let of_stack = all
-        .iter()
-        .filter(|found| args.stack.is_some() && found.volume.labels.get(STACK_LABEL) == args.stack.as_ref());
+    let of_stack =
+        all.iter().filter(|found| args.stack.as_ref().is_some_and(|stack| is_of_stack(&found.volume, stack)));
     let names: BTreeSet<&String> = of_stack.map(|found| &found.volume.name).chain(&args.volumes).collect();
     if names.is_empty() {
         return Err(missing(&format!("of stack {}", args.stack.unwrap_or_default())));
@@ -141,6 +140,15 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
 
     outcomes.into_iter().collect::<Result<(), _>>()?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether a volume was a stack's. One that was renamed for another stack still has the label of its first, so its name counts too.
+fn is_of_stack(volume: &DiskVolume, stack: &str) -> bool {
+    let Some(label) = volume.labels.get(STACK_LABEL) else { return false };
+    if label == stack {
+        return true;
+    }
+    volume.name.starts_with(&format!("{stack}_")) && !volume.name.starts_with(&format!("{label}_"))
 }
 
 /// The index of the entry that `wanted` means: the one with that key, or the newest of the volume with that name.
@@ -190,6 +198,19 @@ pub(super) async fn purge(global: &Global, args: PurgeArgs) -> Result<ExitCode, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_volume_that_was_renamed_with_its_stack_is_found_under_the_new_name() {
+        let volume = |name: &str, label: &str| DiskVolume {
+            name: name.to_owned(),
+            labels: [(STACK_LABEL.to_owned(), label.to_owned())].into(),
+            ..DiskVolume::default()
+        };
+
+        assert!(is_of_stack(&volume("store_data", "shop"), "store"));
+        assert!(is_of_stack(&volume("postgres", "shop"), "shop"));
+        assert!(!is_of_stack(&volume("shop_eu_data", "shop_eu"), "shop"));
+    }
 
     fn entry(key: &str, epoch: u64, origin: Origin) -> TrashEntry {
         let is_live = !key.starts_with("copy");

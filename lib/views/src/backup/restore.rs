@@ -55,7 +55,7 @@ impl Plan {
         let mut volumes = Vec::new();
         let mut left_out = Vec::new();
         for volume in known.iter().filter(|volume| !volume.is_removed) {
-            if !is_backed_up(volume) || volume.backup_at_ms == 0 {
+            if !is_backed_up(volume) || (volume.backup_at_ms == 0 && !volume.has_backups) {
                 left_out.push((volume, "has no backups"));
             } else if volume.services.is_empty() {
                 left_out.push((volume, "is mounted by no service"));

@@ -17,7 +17,16 @@ fn repository(context: &Context, state: &State, name: &str) -> Result<v1::Assign
 pub(super) async fn list(context: &Context) -> Result<Vec<v1::Snapshot>, ApiError> {
     let state = context.store.state();
     let repository = repository(context, &state, STATE_REPOSITORY)?;
-    Ok(node::open(context, node::any(&state)?, repository, false).await?.backups)
+    let location = repository.repository.clone();
+    let reader = node::any(&state)?;
+
+    let opened = node::open(context, reader, repository, false).await?;
+    let has_existed =
+        controller_core::volume::protection::repositories::expected(&state, &location, &reader.id).is_some();
+    if has_existed && !opened.exists {
+        return Err(crate::protection::catalog::vanished(&location));
+    }
+    Ok(opened.backups)
 }
 
 /// Has a node read all data of the state's repository, and of the images' if the last backup has images.

@@ -24,7 +24,7 @@ pub(super) fn replace(state: &mut State, wanted: &Replacement, at: Timestamp) ->
     }
 
     let renamed = end_renamed_volume(state, wanted, at)?;
-    let source_id = renamed.as_ref().map(|source| source.id);
+    let source_id = renamed.as_ref().map(|source| source.id).or_else(|| id_of_undeleted(state, wanted));
     let mut volume = if wanted.replaces == 0 {
         record_for_free_name(state, wanted, renamed, at)?
     } else {
@@ -61,6 +61,16 @@ pub(super) fn replace(state: &mut State, wanted: &Replacement, at: Timestamp) ->
     let Replacement { node, permitted, .. } = *wanted;
     let transition = Transition::Replace { node, from: wanted.from.clone(), handed_over, permitted };
     begin_epoch(state, volume, transition, VolumeCopy::unwanted(handed_over), at)
+}
+
+/// The ID of a removed volume that leaves the trash and replaces its successor. Its backups come along.
+fn id_of_undeleted(state: &State, wanted: &Replacement) -> Option<u64> {
+    let entry = &wanted.volume;
+    let is_of_existing_volume = state.volumes().any(|volume| volume.id == entry.id);
+    if wanted.replaces == 0 || entry.id == 0 || is_of_existing_volume {
+        return None;
+    }
+    Some(entry.id)
 }
 
 /// If the new data is a volume that is being renamed, ends the record of its old name and returns it. Its node keeps the data.
