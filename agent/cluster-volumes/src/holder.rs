@@ -21,6 +21,18 @@ const MAX_EMPTY_ENTRIES: usize = 100;
 const NO_LEASES: &str =
     "the keeper of this node is from before the upgrade and cannot enforce leases; drain and reboot the node";
 
+/// Fails if the node has the record of a volume or trash entry, but not its directory, as when a disk is not mounted.
+pub(super) fn check_has_files(stored: &Stored) -> Result<(), Fault> {
+    if !stored.is_movable() || stored.dir.try_exists().unwrap_or(true) {
+        return Ok(());
+    }
+    Err(Fault::refused(format!(
+        "the files of {} are not in {}; mount the disk that has them, or restore a backup if that is lost",
+        stored.config.name,
+        stored.dir.display()
+    )))
+}
+
 impl ClusterVolumes {
     /// It stays a copy, which nobody sees, until it is complete.
     pub(super) async fn create(&self, assigned: &VolumeAssignment) -> Result<(), Fault> {
@@ -59,6 +71,7 @@ impl ClusterVolumes {
     ) -> Result<Option<Duration>, Fault> {
         let name = &assigned.name;
         let stored = self.store().stored(name).ok_or_else(|| Fault::Busy(String::new()))?;
+        check_has_files(&stored)?;
         self.update_mark(assigned, stored.mark).await?;
         if stored.is_image {
             self.store().mount_image(name).await?;

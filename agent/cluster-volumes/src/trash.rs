@@ -57,11 +57,13 @@ pub(crate) fn warn_of_eviction(volume: &str) {
 }
 
 impl ClusterVolumes {
-    /// The trash, oldest first. It waits a moment for the sizes of entries that have just arrived.
+    /// The trash, oldest first. It waits a moment for the sizes of entries that have just arrived. An entry whose files
+    /// are missing is left out, so that no undelete gives up a volume for it.
     pub async fn measured_trash(&self) -> Vec<TrashEntry> {
         let began = Instant::now();
         loop {
-            let entries = self.store().trash_entries();
+            let mut entries = self.store().trash_entries();
+            entries.retain(|entry| super::holder::check_has_files(&entry.stored).is_ok());
             if entries.iter().all(|entry| entry.size.is_some()) || began.elapsed() > SIZE_TIMEOUT {
                 let now = now_ms();
                 return entries.iter().map(|entry| to_wire(entry, now)).collect();

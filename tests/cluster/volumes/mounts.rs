@@ -92,3 +92,22 @@ services:
         app.laptop.wait_for_success("exec app_below.1 true");
     });
 }
+
+#[test]
+fn a_volume_whose_files_have_vanished_is_a_finding_until_they_are_back() {
+    on_nodes(1, |app| {
+        app.deploy(&super::backups::file("{driver: cluster}"));
+        app.add_row("monday");
+        let volumes = app.cluster.nodes[0].data().join("volumes/all");
+        let away = app.root().join("unmounted");
+
+        app.cluster.nodes[0].power_off(app.lan);
+        std::fs::rename(volumes.join("app_data"), &away).unwrap();
+        app.cluster.nodes[0].power_on(app.lan);
+        app.laptop.wait_for_output("status", "mount the disk that has them");
+        assert!(!volumes.join("app_data").exists());
+
+        std::fs::rename(&away, volumes.join("app_data")).unwrap();
+        assert_eq!(app.rows(), "monday");
+    });
+}
