@@ -203,6 +203,8 @@ fn fault(user: &str, rpc: &Rpc, outcomes: &[Outcome]) -> Option<&'static str> {
         _ if rpc.admits(Callers::Anyone) => !has(Code::Ok) || rpc.method() == "GetLoginOptions",
         _ if !rpc.admits(Callers::Users) => all(Code::PermissionDenied),
         "removed" => all(Code::Unauthenticated),
+        // A viewer of the whole cluster may list them, and this cluster has no destination. Teams are refused below.
+        "viewer" if rpc.method() == "ListStateBackups" => all(Code::FailedPrecondition),
         _ if has(Code::Ok) && !rpc.is_read_only() && !is_build => return Some("a change was accepted"),
         _ => has(Code::PermissionDenied) || has(Code::Ok) || is_exempt,
     };
