@@ -21,6 +21,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(250);
 const SAVE_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a list waits for the sizes of new entries.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Two clocks that differ by less than this agree.
+const CLOCK_TOLERANCE_MS: u64 = 5_000;
 
 /// An entry as users and controllers see it at the time `now_ms`.
 pub(crate) fn to_wire(entry: &volume::TrashEntry, now_ms: u64) -> TrashEntry {
@@ -38,16 +40,27 @@ pub(crate) fn to_wire(entry: &volume::TrashEntry, now_ms: u64) -> TrashEntry {
         }
         Some(Origin::Unrecorded) => WireOrigin::Unrecorded,
     };
-    let left_ms = u64::try_from(TRASH_PERIOD.saturating_sub(entry.kept).as_millis()).unwrap_or_default();
 
     TrashEntry {
         key: entry.key().to_owned(),
         volume: Some(DiskVolume { name: entry.name.clone(), ..inventory::describe(&entry.stored) }),
         removed_at_ms: entry.at_ms,
-        expires_at_ms: now_ms + left_ms,
+        expires_at_ms: expiry_ms(entry.at_ms, entry.kept, now_ms),
         origin: origin.into(),
         used_bytes: entry.size.map(|size| size.bytes),
     }
+}
+
+/// When an entry expires. While the wall clock agrees with the entry's age, every list shows the same moment.
+fn expiry_ms(removed_at_ms: u64, kept: Duration, now_ms: u64) -> u64 {
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or_default();
+    let by_wall_clock = removed_at_ms.saturating_add(millis(TRASH_PERIOD));
+    let by_age = now_ms + millis(TRASH_PERIOD.saturating_sub(kept));
+
+    if by_age.abs_diff(by_wall_clock) < CLOCK_TOLERANCE_MS {
+        return by_wall_clock;
+    }
+    by_age
 }
 
 /// Shows an early deletion in `ctl info` and `ctl status` when the controllers cannot record it.
@@ -219,5 +232,22 @@ impl ClusterVolumes {
             return Err(VolumeError::OfCluster(name).into());
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: u64 = 86_400_000;
+
+    #[test]
+    fn the_expiry_stands_still_unless_the_clock_was_set() {
+        let kept = Duration::from_secs(60);
+        for now_ms in [DAY_MS + 59_999, DAY_MS + 60_000, DAY_MS + 60_001] {
+            assert_eq!(expiry_ms(DAY_MS, kept, now_ms), 2 * DAY_MS);
+        }
+
+        assert_eq!(expiry_ms(DAY_MS, kept, 21 * DAY_MS + 60_000), 22 * DAY_MS);
     }
 }
