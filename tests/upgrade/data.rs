@@ -102,7 +102,7 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
         format!("config create settings {root}/value"),
         format!("user create dora --role viewer --out {root}/dora"),
         "network create --driver overlay back".to_owned(),
-        "node update --label-add zone=a n0".to_owned(),
+        "node update --label-add disk=ssd n0".to_owned(),
         format!(
             "service create --name web --secret password --config settings --network back {shell} roadstead/hello"
         ),
@@ -138,7 +138,7 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
     assert!(then.zip(now).is_some_and(|(then, now)| !then.is_empty() && now.ends_with(&then)));
     let mut dora = itest::ctl::ctl(&hosts[0], dir.path(), &words("node inspect n0"));
     assert!(
-        programs::succeed(dora.env("ROADSTEAD_CONFIG", dir.path().join("dora/config.json"))).contains("zone")
+        programs::succeed(dora.env("ROADSTEAD_CONFIG", dir.path().join("dora/config.json"))).contains("ssd")
     );
     group.ctl(&words("service rollback web"));
     assert_eq!(
