@@ -40,9 +40,9 @@ pub struct Work<'a> {
     pub what: &'a str,
     /// A directory on the file system that it writes to.
     pub dir: &'a Path,
-    /// What it is known to need. It may turn out to need more.
+    /// The least that the work needs.
     pub needs: Amount,
-    /// Its result replaces a volume, which then has to stay in the trash.
+    /// The work replaces a volume, whose old data then has to stay in the trash.
     pub fills_trash: bool,
 }
 

@@ -32,10 +32,10 @@ struct Part {
     stored: Stored,
     settings: AssignedBackup,
     repository: Repository,
-    /// Its backups under earlier names, as far as retention applies to them.
+    /// The volume's backups under earlier names, as far as retention applies to them.
     earlier: Vec<Series>,
     new: NewBackup,
-    /// Its turn for the hook `before` has come.
+    /// The hook `before` has been started, so `after` is owed.
     has_begun: bool,
     /// For a directory volume: files that have changed since this time are read again.
     drafted_at_ms: u64,

@@ -398,7 +398,7 @@ impl ClusterVolumes {
             .zip(stored)
             .filter(|(assigned, stored)| rules::is_usable(on_disk(Some(stored)), assigned));
         let (assigned, stored) =
-            held.ok_or_else(|| Fault::NotFound(format!("this node does not hold a cluster volume {name}")))?;
+            held.ok_or_else(|| Fault::NotFound(format!("this node does not hold volume {name}")))?;
         if stored.is_image {
             // Not at the same time as its worker.
             self.store().mount_image(name).await?;

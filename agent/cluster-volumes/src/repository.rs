@@ -97,7 +97,7 @@ async fn look_around(repository: &Repository, settings: &AssignedBackup) -> Resu
     for neighbour in &settings.neighbours {
         let found = match repository.look_at(&neighbour.repository).await? {
             Sighting::Opened(id) => Found::compare(&neighbour.id, Some(&id)),
-            // Its ID is encrypted with another volume's password.
+            // The repository's ID is encrypted with another volume's password.
             Sighting::Locked => Found::Same,
             Sighting::Missing => Found::Nothing,
             // These keys may be good only for this volume's part of the bucket.

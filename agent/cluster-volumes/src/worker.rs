@@ -45,7 +45,7 @@ impl ClusterVolumes {
             let known = self.remember(name, |memory| std::mem::replace(&mut memory.error, error.clone()));
             if let Some(error) = error {
                 if known.as_ref() != Some(&error) {
-                    warn!(volume = name, error, "cannot serve a cluster volume");
+                    warn!(volume = name, error, "cannot serve a volume");
                 }
                 self.report(vec![failure(&assigned, error)]).await;
             }
@@ -107,7 +107,7 @@ impl ClusterVolumes {
                 (step, Some(stored)) => self.take_step(step, assigned, stored).await?,
                 (_, None) => return Err(Fault::Busy(String::new())),
             }
-            info!(volume = name, epoch = assigned.epoch, ?step, "a cluster volume took a step");
+            info!(volume = name, epoch = assigned.epoch, ?step, "a volume took a step");
         }
     }
 

@@ -176,7 +176,7 @@ async fn disk_changes(session: &Session, known: u32) {
 
         if let Some(volumes) = &session.duties.volumes {
             volumes.relieve_disk();
-            // It explains the finding about the disk, so it waits until the controllers know how full that is.
+            // A lack of inodes explains the finding about the disk, so it waits until the controllers know how full that is.
             if seen == known {
                 volumes.check_inodes();
             }

@@ -199,7 +199,7 @@ impl Repository {
         Ok(Self { location: location.to_owned(), keys, cache })
     }
 
-    /// Its folder, or its address in S3.
+    /// The repository's folder, or its address in S3.
     pub fn location(&self) -> &str {
         &self.location
     }

@@ -7,7 +7,7 @@ use crate::{Permit, Policy};
 /// What a node found in the place of a repository that the cluster remembers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// That repository.
+    /// The remembered repository.
     Same,
     /// A repository with another ID.
     Other,
@@ -57,7 +57,7 @@ pub struct Backup {
     pub made_at_ms: u64,
     /// Nothing is missing from it.
     pub is_complete: bool,
-    /// It stays whatever its age: it is part of the cluster's last complete backup, or was just made.
+    /// The backup stays whatever its age: it is part of the cluster's last complete backup, or was just made.
     pub is_pinned: bool,
 }
 
@@ -66,7 +66,7 @@ pub struct Backup {
 pub struct Expired {
     /// For deleting them.
     pub permit: Permit,
-    /// Their positions in the list that was judged. There is at least one.
+    /// The positions of these backups in the list that was judged. There is at least one.
     pub positions: Vec<usize>,
 }
 

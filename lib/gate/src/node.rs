@@ -17,7 +17,7 @@ pub struct TrashEntry {
     /// The time that the node has counted since the entry arrived. It is not a difference of dates, so setting the
     /// clock does not change it.
     pub kept: Duration,
-    /// It was fetched for a restore or an import, and no container has used it.
+    /// The data was fetched for a restore or an import, and no container has used it.
     pub is_unused: bool,
     /// The controllers have chosen it to replace a volume.
     pub is_chosen: bool,
@@ -64,7 +64,7 @@ pub struct Data {
 pub struct Assignment {
     /// The ID of the volume.
     pub id: u64,
-    /// Its current epoch.
+    /// The volume's current epoch.
     pub epoch: u64,
     /// The controllers have accounted for all that this node's containers wrote in this epoch: another node has
     /// confirmed that it has it, or a user has removed or replaced it.
@@ -178,9 +178,9 @@ pub fn restart_copy(data: Data, is_given_up: bool) -> Option<Permit> {
 /// A container that is being removed.
 #[derive(Clone, Copy, Debug)]
 pub struct Container {
-    /// It was run with `--rm`, or is removed with `--volumes`.
+    /// The container was run with `--rm`, or is removed with `--volumes`.
     pub takes_volumes_along: bool,
-    /// It belongs to a service.
+    /// The container belongs to a service.
     pub is_task: bool,
 }
 
@@ -206,9 +206,9 @@ pub fn preview_volume(is_created_by_it: bool) -> Option<Permit> {
 /// A volume's directory for which the node has no record.
 #[derive(Clone, Copy, Debug)]
 pub struct Unrecorded {
-    /// Something is in it.
+    /// The folder is not empty.
     pub has_files: bool,
-    /// It has the name of an anonymous volume.
+    /// The folder has the name of an anonymous volume.
     pub is_anonymous: bool,
     /// The node has the records of its last run, so at most those that were written just before a crash are missing.
     pub has_records: bool,

@@ -138,7 +138,7 @@ impl ClusterVolumes {
         let (exec, output) = match self.start_hook(&debt.container, &settings.before).await {
             Ok(started) => started,
             Err(error) if was_owed => return Err(error),
-            // It has not begun, so there is nothing to undo.
+            // `before` has not begun, so there is nothing to undo.
             Err(error) => return self.delete_debt(&debt.volume).and(Err(error)),
         };
         debt.before_exec.clone_from(&exec);

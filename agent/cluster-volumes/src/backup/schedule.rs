@@ -33,7 +33,7 @@ struct LastBackup {
     /// 0: there is none.
     at_ms: u64,
     heard_at: Instant,
-    /// It was made while this agent watched, so `heard_at` is its time.
+    /// The backup was made while this agent watched, so `heard_at` is its time.
     is_witnessed: bool,
 }
 
@@ -89,7 +89,7 @@ impl ClusterVolumes {
 
         let this = self.clone();
         let name = assigned.name.clone();
-        // Its failure is reported to the controllers.
+        // A failed backup is reported to the controllers.
         let backup = tokio::spawn(async move { drop(Box::pin(this.back_up(&name)).await) });
         schedule.running = Some(AbortOnDropHandle::new(backup));
         schedule.attempt = Some((Instant::now(), settings.clone()));

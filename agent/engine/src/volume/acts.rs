@@ -26,7 +26,7 @@ pub(super) enum Effect<'a> {
     Trashed {
         key: &'a str,
     },
-    /// Its live data was deleted, and its snapshots stay.
+    /// The live data was deleted, and the snapshots stay.
     Demoted,
     SnapshotDeleted {
         label: &'a str,

@@ -32,7 +32,7 @@ impl Volumes {
         entry: &Entry,
         permit: Permit,
     ) -> Result<(), VolumeError> {
-        // It was removed or renamed while the caller waited for the lock.
+        // The volume was removed or renamed while the caller waited for the lock.
         let Some(record) = entry.record().clone() else { return Ok(()) };
 
         self.inner.leases.lock().remove(name);
@@ -57,9 +57,10 @@ impl Volumes {
         permit: Permit,
     ) -> Result<(), VolumeError> {
         let has_data_here = self.stored(name).is_some_and(|stored| stored.is_movable());
-        let Some(record) = entry.usable().filter(|_| has_data_here) else {
+        let record = match entry.usable() {
+            Some(record) if has_data_here => record,
             // The data is with a plugin or on a device, and only this node's record of it goes.
-            return self.delete_locked(name, entry, permit).await;
+            _ => return self.delete_locked(name, entry, permit).await,
         };
 
         let moved = match self.unfinished_move_to_trash(name) {

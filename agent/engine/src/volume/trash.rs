@@ -40,9 +40,9 @@ pub enum Origin {
     ReplacedByUndelete,
     FetchedForRestore,
     FetchedForImport,
-    /// It lasts only while the export runs.
+    /// A copy that lasts only while the export runs.
     CopiedForExport,
-    /// It was found on the disk without a record.
+    /// Data that was found on the disk without a record.
     Unrecorded,
 }
 
@@ -59,7 +59,7 @@ pub(super) struct Trashed {
     /// `None` in the records of older agents.
     #[serde(default)]
     origin: Option<Origin>,
-    /// Its age at `counted_at`.
+    /// The entry's age at `counted_at`.
     #[serde(default)]
     kept_ms: u64,
     /// By [`boot_ms`]; `None` stands for the start of this agent.
@@ -72,11 +72,11 @@ pub(super) struct Trashed {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Stage {
-    /// It was a volume.
+    /// The entry was a volume.
     Removed,
-    /// It is still being written.
+    /// The entry is still being written.
     Filling,
-    /// It is complete, and waits for its name.
+    /// The entry is complete, and waits to become a volume.
     Staged,
 }
 
@@ -126,7 +126,7 @@ pub struct TrashEntry {
     pub kept: Duration,
     /// `None` if an older agent put it here.
     pub origin: Option<Origin>,
-    /// It was fetched for a restore or an import, and has never had its name.
+    /// The data was fetched for a restore or an import, and has never been a volume.
     pub is_unused: bool,
     /// What it takes of the disk; `None` until [`Volumes::measure_trash`] has seen it.
     pub size: Option<Amount>,

@@ -14,7 +14,7 @@ use super::trash::{Origin, Trashed};
 use super::{Entry, Phase, Record, VolumeError, Volumes, directory};
 use crate::records::{Durability, Records};
 
-/// Its presence shows that the records are those of the last run.
+/// The presence of this key shows that the records are those of the last run.
 const OPENED_KEY: &str = "opened";
 
 impl Volumes {

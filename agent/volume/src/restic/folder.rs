@@ -115,7 +115,7 @@ fn queue_for(destination: &Path) -> Result<Arc<Queue>, Error> {
 /// Makes further calls fail at once, and shows the problem in `ctl status`, until the call that hangs returns.
 fn mark_hanging(queue: &Queue, destination: &Path) -> Error {
     let mut hangs_on = queue.hangs_on.lock();
-    // It may have returned just now.
+    // The call may have returned just now.
     if queue.turn.try_lock().is_err() {
         *hangs_on = Some(current_mount(destination));
         problems::set(&subject(destination), [format!("backups fail: {}", no_answer(destination))]);

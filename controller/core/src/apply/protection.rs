@@ -125,10 +125,12 @@ fn remove_hosts(state: &mut State, is_latest: bool) {
     }
     for volume in state.volumes().cloned().collect::<Vec<_>>() {
         if protection::backup_of(state, &volume).is_some() {
-            let known = volume.backups.last.as_ref().filter(|_| !is_latest);
-            recovery
-                .volumes
-                .insert(volume.name.clone(), known.map(|last| last.id.clone()).unwrap_or_default());
+            // An empty ID means the latest backup in the repository.
+            let backup_id = match &volume.backups.last {
+                Some(last) if !is_latest => last.id.clone(),
+                _ => String::new(),
+            };
+            recovery.volumes.insert(volume.name.clone(), backup_id);
         } else if volume.ownership.opts_out {
             #[expect(clippy::disallowed_methods, reason = "`controller restore` on new hosts")]
             let permit = Permit::for_command(Command::Recover);

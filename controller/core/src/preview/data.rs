@@ -100,7 +100,9 @@ impl Cloner<'_> {
                 ));
             }
         }
-        if let Some(twin) = twin.filter(|_| self.state.slot_locations(&spec.name, 1).next().is_none()) {
+
+        let has_anonymous_volumes = self.state.slot_locations(&spec.name, 1).next().is_some();
+        if !has_anonymous_volumes && let Some(twin) = twin {
             for record in self.state.slot_locations(&twin.name, 1) {
                 clones.extend(self.of_anonymous(spec, record)?);
             }

@@ -111,7 +111,12 @@ fn next(
         return None;
     }
     let Some(ended) = slot.ended(revision) else { return Some(Past::default()) };
-    let due = restart::due(service, ended).filter(|_| !scheduled::is_due(view, service, now))?;
+
+    // The next scheduled run takes the place of a restart.
+    if scheduled::is_due(view, service, now) {
+        return None;
+    }
+    let due = restart::due(service, ended)?;
     if due > now {
         outcome.look_again(due);
         return None;

@@ -30,8 +30,9 @@ pub(super) fn plan(view: &View, service: &Service, is_idle: bool, now: Timestamp
     }
     let version = service.version;
     let schedule = |runs| Change::Schedule { service: service.id, version, next: Timestamp::default(), runs };
-    let Some(next) = service.next_run.filter(|_| !view.is_misdated) else {
-        return outcome.changes.push(schedule(false));
+    let next = match service.next_run {
+        Some(next) if !view.is_misdated => next,
+        _ => return outcome.changes.push(schedule(false)),
     };
 
     let is_due = is_due(view, service, now);

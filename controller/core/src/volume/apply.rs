@@ -50,7 +50,7 @@ pub(crate) fn forget(state: &mut State, stack: &str, name: &str) -> Result<Vec<E
     }
     if state.cluster_volume(name).is_some() {
         let reason =
-            format!("volume {name} is a cluster volume; remove it with a current `ctl volume rm {name}`");
+            format!("volume {name} is managed by the cluster; remove it with a current `ctl volume rm {name}`");
         return Err(Refusal::Volume { reason });
     }
     state.begin();

@@ -88,9 +88,12 @@ pub(crate) fn is_being_filled(state: &State, volume: &Volume) -> bool {
 pub(crate) fn successor<'a>(state: &'a State, volume: &Volume) -> Option<&'a Arc<Node>> {
     let is_outdated = protection::in_trash(state, &volume.name)
         .any(|(.., entry)| entry.id == volume.id && entry.epoch > volume.epoch);
-    state
-        .node(&volume.other_disks.duplicate?)
-        .filter(|_| !is_outdated && protection::awaited(state).next().is_none())
+    let is_recovering = protection::awaited(state).next().is_some();
+    if is_outdated || is_recovering {
+        return None;
+    }
+
+    state.node(&volume.other_disks.duplicate?)
 }
 
 /// How long a node may use a volume from the moment it asked. The State must be the newest.
@@ -247,10 +250,10 @@ pub(crate) fn drained_holder<'a>(state: &'a State, task: &'a Task) -> Option<&'a
     (holder.is_ready() && holder.availability == Availability::Drain && !is_job).then_some(holder)
 }
 
-/// Why a node cannot have cluster volumes.
+/// Why the cluster cannot manage volumes on a node.
 pub(crate) fn version_obstacle(node: &Node) -> Option<String> {
     if node.description.agent_generation >= crate::generation::CLUSTER_VOLUME {
         return None;
     }
-    Some(format!("the agent of node {} is too old for cluster volumes; upgrade it first", node.name))
+    Some(format!("the agent of node {} is too old to move, copy or back up volumes; upgrade it first", node.name))
 }

@@ -26,9 +26,7 @@ pub(crate) fn check(report: &mut Report<'_>) {
             continue;
         }
         let is_holder_down = volume.node().as_ref().is_some_and(is_down);
-        if let Some(other) =
-            volume.other_disks.duplicate.and_then(|id| state.node(&id)).filter(|_| is_holder_down)
-        {
+        if is_holder_down && let Some(other) = volume.other_disks.duplicate.and_then(|id| state.node(&id)) {
             report.add(Finding {
                 summary: format!(
                     "volume {name} waits for node {}, whose disk has joined again as node {}",
@@ -90,8 +88,11 @@ fn add_lost(report: &mut Report<'_>, volume: &Volume) {
 
 /// For a volume whose node is down: waiting for it loses nothing, so a failover is only shown.
 fn way_on(report: &Report<'_>, groups: &Groups<'_>, volume: &Volume) -> Option<String> {
-    let group =
-        groups.find(&volume.node()?, &volume.name).filter(|_| failover::is_lost(report.state, volume))?;
+    if !failover::is_lost(report.state, volume) {
+        return None;
+    }
+
+    let group = groups.find(&volume.node()?, &volume.name)?;
     failover::best(report.state, group, None, report.now).ok()?;
     Some(format!("ctl volume failover --dry-run {}", volume.name))
 }

@@ -63,7 +63,11 @@ pub fn awaits_restore(state: &State, name: &str) -> bool {
 /// The node on which a recovery restores a volume now.
 #[must_use]
 pub fn recovery_node<'a>(state: &'a State, name: &str, now: Timestamp) -> Option<&'a Arc<Node>> {
-    let former = &state.volume(name).filter(|_| awaits_restore(state, name))?.node_name;
+    if !awaits_restore(state, name) {
+        return None;
+    }
+
+    let former = &state.volume(name)?.node_name;
     let is_expected = state.node_by_name(former).is_none_or(|node| !node.is_ready());
     let may_join = state.nodes().any(|node| now.since(node.joined_at) < HOST_TIMEOUT);
     if is_expected && may_join {
@@ -75,14 +79,18 @@ pub fn recovery_node<'a>(state: &'a State, name: &str, now: Timestamp) -> Option
 /// A volume's own policy, or else the cluster's.
 #[must_use]
 pub fn backup_of<'a>(state: &'a State, volume: &'a Volume) -> Option<&'a Backup> {
-    let policy =
-        state.protection.policy.as_ref().filter(|_| {
-            !volume.ownership.opts_out && volume.is_on_own_disk() && !is_of_preview(state, volume)
-        });
-    volume.options.backup.as_ref().or(policy.map(|policy| &policy.backup))
+    if let Some(own) = &volume.options.backup {
+        return Some(own);
+    }
+
+    let policy = state.protection.policy.as_ref()?;
+    if volume.ownership.opts_out || !volume.is_on_own_disk() || is_of_preview(state, volume) {
+        return None;
+    }
+    Some(&policy.backup)
 }
 
-/// Whether it is deleted with a preview. One that was renamed, or has passed to another stack, is not.
+/// Whether a volume is deleted with a preview. One that was renamed, or has passed to another stack, is not.
 pub(crate) fn is_of_preview(state: &State, volume: &Volume) -> bool {
     let prefixes = volume.name.match_indices('_').map(|(end, _)| &volume.name[..end]);
     prefixes.filter(|stack| state.preview(stack).is_some()).any(|stack| belongs_to(state, volume, stack))

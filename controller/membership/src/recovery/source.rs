@@ -223,7 +223,7 @@ impl Source {
         let current = self.repository(backup.repository(&volume.name), &backup.secret)?;
         let outcome = self.read_latest(&current, volume, volume.id);
 
-        // It was renamed, and has had no backup since.
+        // The volume was renamed, and has had no backup since.
         match places::of_volume(&self.saved.state, volume.id).last() {
             Some(place) if outcome.is_err() && volume.backups.last.is_none() => self.read_latest(
                 &self.repository(place.repository(), &place.secret)?,
@@ -237,7 +237,7 @@ impl Source {
     /// Reads the backup that a restore would take of those with this volume ID.
     fn read_latest(&self, repository: &Repository, volume: &Volume, id: u64) -> Result<String, String> {
         let owner = format!("roadstead-{id}");
-        let named = volume.backups.last.as_ref().filter(|_| !self.is_latest);
+        let named = if self.is_latest { None } else { volume.backups.last.as_ref() };
         let is_meant = |snapshot: &Snapshot| {
             snapshot.hostname == owner && named.is_none_or(|named| named.id == snapshot.short_id)
         };

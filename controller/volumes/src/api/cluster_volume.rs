@@ -194,7 +194,7 @@ impl Context {
 }
 
 fn find<'a>(state: &'a State, name: &str) -> Result<&'a Arc<Volume>, ApiError> {
-    state.volume(name).ok_or_else(|| ApiError::not_found("cluster volume", name))
+    state.volume(name).ok_or_else(|| ApiError::not_found("volume", name))
 }
 
 fn node_name(state: &State, id: &NodeId) -> String {

@@ -36,7 +36,7 @@ pub fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     if let Some(node) = state.nodes().find(is_older).filter(|_| has_drivers) {
         let name = &node.name;
         return Err(ApiError::Precondition(format!(
-            "the agent of node {name} is too old for cluster volumes and volume plugins; upgrade it first"
+            "the agent of node {name} is too old for `driver: cluster` and for volume plugins; upgrade it first"
         )));
     }
     let needs_load = spec.autoscale.is_some() || spec.canary.is_some_and(|canary| canary.analysis.is_some());

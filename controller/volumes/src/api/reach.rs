@@ -106,10 +106,12 @@ fn missing_rule(state: &State, user: &User, volume: &v1::Volume) -> Option<Strin
     let of_host = backing::is_of_host(option)
         .then(|| host_access::of_local_volume(option))
         .filter(|asked| rule::find(user, asked).is_none());
-    let label = volume
-        .labels
-        .get(STACK_LABEL)
-        .filter(|_| user.stacks.is_some() && state.volume(&volume.name).is_none());
+
+    // The label counts only for a volume whose owner the cluster does not know.
+    if user.stacks.is_none() || state.volume(&volume.name).is_some() {
+        return of_host;
+    }
+    let label = volume.labels.get(STACK_LABEL);
     let labelled = label.map(|stack| Object { kind: Kind::Volume, name: &volume.name, stack });
     labelled.filter(|object| !may(user, Action::Use, object)).map(|object| object.rule()).or(of_host)
 }

@@ -260,11 +260,13 @@ impl Catalog {
             )));
         }
 
-        let volume = state.volume(&origin.volume).filter(|_| !self.is_foreign);
+        let volume = if self.is_foreign { None } else { state.volume(&origin.volume) };
         choose::candidates(self.backups.clone(), volume.map(AsRef::as_ref), id, until_ms).map_err(|why| {
-            let reasons = self.warnings.iter().filter(|_| self.backups.is_empty()).map(String::as_str);
-            let all: Vec<&str> = [why.as_str()].into_iter().chain(reasons).collect();
-            refused(format!("{} {}", self.title, all.join("; ")))
+            let mut reasons = vec![why];
+            if self.backups.is_empty() {
+                reasons.extend(self.warnings.iter().cloned());
+            }
+            refused(format!("{} {}", self.title, reasons.join("; ")))
         })
     }
 

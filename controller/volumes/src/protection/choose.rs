@@ -29,9 +29,11 @@ pub(crate) fn candidates(
             .map(|backup| vec![backup])
             .ok_or_else(|| format!("has no backup {id:.64}; its newest is {}", title(&newest)));
     }
-    let last = volume.and_then(|volume| volume.backups.last.as_ref()).filter(|_| until_ms == 0);
-    if let Some(last) = last
-        .filter(|last| last.at.0 > newest.created_at_ms && !all.iter().any(|backup| backup.name == last.id))
+
+    if until_ms == 0
+        && let Some(last) = volume.and_then(|volume| volume.backups.last.as_ref())
+        && last.at.0 > newest.created_at_ms
+        && !all.iter().any(|backup| backup.name == last.id)
     {
         return Err(format!("lacks the latest backup, {}; its newest is {}", last.id, title(&newest)));
     }

@@ -84,7 +84,7 @@ pub(crate) async fn back_up(context: &Context, extent: Extent) -> Result<Vec<v1:
     }
 
     let began = clock();
-    let repeated = state.protection().last_backup.clone().filter(|_| extent == Extent::Missing);
+    let repeated = if extent == Extent::Missing { state.protection().last_backup.clone() } else { None };
     let missing = repeated.as_ref().and_then(|last| last.retry.as_ref());
     let volumes = save_volumes(context, missing.map(|retry| &retry.volumes)).await;
 
@@ -151,7 +151,7 @@ async fn save_images_and_state(
     let archives = save_images(context, state, !errors.is_empty(), &mut lacking).await;
 
     made.images.clear();
-    if let Some(last) = state.protection().last_backup.as_ref().filter(|_| !lacking.is_empty()) {
+    if !lacking.is_empty() && let Some(last) = &state.protection().last_backup {
         // The last complete archives, which stand first, may have what these lack.
         made.images.extend(last.images.iter().take(state.nodes().count()).cloned());
     }

@@ -24,7 +24,7 @@ pub struct CloneArgs {
     opt: Vec<(String, String)>,
 }
 
-// It also takes backups, as it did before there was `ctl backup restore`. The help leaves that out.
+// This command also takes backups, as it did before there was `ctl backup restore`. The help leaves that out.
 /// Return a volume to a snapshot
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("at", |at| at.hide(true)))]

@@ -82,7 +82,7 @@ pub(super) async fn of_stack(view: &View, stack: &str) -> Result<Page> {
         return Err(Status::not_found(format!("there is no volume of a stack {stack}")));
     }
 
-    // It changes with each new backup of any of them.
+    // This value changes with each new backup of any of the volumes.
     let version = volumes.iter().map(|volume| volume.backup_at_ms).fold(0, u64::wrapping_add);
     let backups = view.cached(version, MAX_AGE, volume_backups(view, &scope, &volumes, stack)).await;
     let parts = vec![

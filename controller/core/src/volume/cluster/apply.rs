@@ -189,7 +189,7 @@ fn refusal(name: &str, error: TransitionError) -> Refusal {
 fn find(state: &State, name: &str) -> Result<Volume, Refusal> {
     match state.volume(name) {
         Some(volume) => Ok(Volume::clone(volume)),
-        None => Err(Refusal::NotFound { object: format!("cluster volume {name}") }),
+        None => Err(Refusal::NotFound { object: format!("volume {name}") }),
     }
 }
 

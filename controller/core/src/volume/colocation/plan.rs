@@ -251,7 +251,7 @@ fn whole_host(state: &State, specs: &[ServiceSpec], warnings: &mut Vec<String>) 
         )),
         (Some(watcher), Some(other)) => {
             warnings.push(format!("service {}: its Docker socket shows only the containers of its own node, and the stack is spread over all \
-                 nodes because {} has placement, replicas or a cluster volume", watcher.name, other.name));
+                 nodes because {} has placement, replicas or a volume with `driver: cluster`", watcher.name, other.name));
             None
         }
         (None, None) => {

@@ -130,7 +130,7 @@ fn repositories<'a>(state: &'a State, secret: &str) -> Result<Vec<(String, &'a N
             let node = node::near(state, &volume.name)?;
             all.push((backup.repository(&volume.name), node));
 
-            // Its backups under earlier names. A former destination may be gone, and keeps the password that it has.
+            // The volume's backups under earlier names. A former destination may be gone, and keeps the password that it has.
             for place in places::of_volume(state, volume.id) {
                 if place.secret == secret && place.destination == backup.destination() {
                     all.push((place.repository(), node));

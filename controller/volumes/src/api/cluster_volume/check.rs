@@ -30,7 +30,7 @@ pub(crate) async fn ask<T>(
 ) -> Result<T, ApiError> {
     let failed = |why: &str| ApiError::Precondition(format!("node {}: {why}", node.name));
     if node.description.agent_generation < generation::CLUSTER_VOLUME {
-        return Err(failed("its agent is too old for cluster volumes; upgrade it first"));
+        return Err(failed("its agent is too old to move, copy or back up volumes; upgrade it first"));
     }
     if !node.is_ready() {
         return Err(failed("it is down"));
@@ -116,7 +116,7 @@ pub async fn specs(
 fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), String> {
     let mounts = || spec.options.mounts.iter().filter(|mount| mount.is_of_cluster());
     if spec.mode.is_global() && mounts().next().is_some() {
-        return Err("a global service cannot mount a cluster volume, which is on one node".to_owned());
+        return Err("a global service cannot mount a volume with `driver: cluster`, which is on one node".to_owned());
     }
     if mounts().any(|mount| {
         mount.source.contains(".Node.")
@@ -124,7 +124,7 @@ fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), String> {
             || mount.source.contains(".Task.Name")
     }) {
         return Err(
-            "the name of a cluster volume may depend on {{.Service.Name}} and {{.Task.Slot}} only".to_owned()
+            "the name of a volume with `driver: cluster` may depend on {{.Service.Name}} and {{.Task.Slot}} only".to_owned()
         );
     }
     let restores = |source: &Source<'_>| match source.mount.is_of_cluster() {

@@ -45,7 +45,7 @@ pub(super) async fn create(
         return Err(invalid("labels", format!("have at most {MAX_LABEL_BYTES} bytes together")));
     }
     if state.cluster_volume(&name).is_some() {
-        return Err(Refusal::Exists { object: format!("cluster volume {name}") }.into());
+        return Err(Refusal::Exists { object: format!("volume {name}") }.into());
     }
     if let Some(node) = check::nodes_with(context, &state, &name).await.first() {
         return Err(ApiError::Precondition(format!(
@@ -115,7 +115,7 @@ fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError>
             backup.ok_or_else(|| ApiError::Precondition(format!("volume {volume} has no backups")))?;
         repository = backup.repository(&volume);
         secret.clone_from(&backup.secret);
-        if let Some(last) = known.backups.last.as_ref().filter(|_| snapshot.is_empty()) {
+        if snapshot.is_empty() && let Some(last) = &known.backups.last {
             snapshot.clone_from(&last.id);
         }
     }

@@ -20,10 +20,10 @@ pub(super) fn create(
     at: Timestamp,
 ) -> Result<(), Refusal> {
     if state.cluster_volume(name).is_some() {
-        return Err(Refusal::Exists { object: format!("cluster volume {name}") });
+        return Err(Refusal::Exists { object: format!("volume {name}") });
     }
     if state.volumes.size() >= MAX_VOLUMES && state.cluster_volumes().count() >= MAX_VOLUMES {
-        return refuse(format!("the cluster has {MAX_VOLUMES} cluster volumes, the maximum; remove some"));
+        return refuse(format!("the cluster has {MAX_VOLUMES} volumes, the maximum; remove some"));
     }
     if let Some(obstacle) = cluster::name_obstacle(state, name, &node) {
         return refuse(obstacle);
