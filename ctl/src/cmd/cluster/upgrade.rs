@@ -98,7 +98,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let steps = plan::plan(hosts, &release, &monitor.before.controllers).map_err(refusal)?;
     output::list(global.output, &steps.iter().map(HostRow::from).collect::<Vec<_>>());
     if steps.is_empty() {
-        output::note("nothing to do: the hosts run this release already");
+        output::note("nothing to do: the hosts have packages of this version already");
         return Ok(ExitCode::SUCCESS);
     }
     monitor.before.check_start(&args.hosts.skip, args.force)?;
