@@ -3,6 +3,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// How programs print `ENOSPC`.
+pub(crate) const NO_SPACE: &str = "no space left on device";
+
+/// Whether the output of a program mentions a full file system.
+pub(crate) fn says_full(output: &str) -> bool {
+    output.to_ascii_lowercase().contains(NO_SPACE)
+}
+
 /// Why work on a volume's data failed, in words for the person who asked for it.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -53,7 +61,7 @@ impl Error {
     /// Whether a file system is full.
     pub fn is_full(&self) -> bool {
         match self {
-            Self::Tool { said, .. } => said.to_ascii_lowercase().contains("no space left on device"),
+            Self::Tool { said, .. } => says_full(said),
             Self::Host { source, .. } => source.kind() == io::ErrorKind::StorageFull,
             _ => false,
         }

@@ -13,6 +13,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::sync::watch;
 
 use crate::Error;
+use crate::error::{NO_SPACE, says_full};
 
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 /// How much of the end of a program's errors is kept.
@@ -312,14 +313,29 @@ impl Running {
 }
 
 /// Publishes the end of a stream, as one line.
+///
+/// A full disk is always mentioned: restic reports it once, and then an error for each file that it has not written.
 async fn tail(stream: Option<impl AsyncRead + Unpin>, say: watch::Sender<String>) {
     let Some(mut stream) = stream else { return };
     let mut kept = Vec::with_capacity(8 * MAX_SAID_BYTES);
+    let mut is_cut = false;
+    let mut was_full = false;
+
     while stream.read_buf(&mut kept).await.is_ok_and(|count| count > 0) {
+        was_full |= says_full(&String::from_utf8_lossy(&kept));
+        is_cut |= kept.len() > MAX_SAID_BYTES;
         kept.drain(..kept.len().saturating_sub(MAX_SAID_BYTES));
+
         let text = String::from_utf8_lossy(&kept);
         let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        say.send_replace(lines.join("; ").replace(char::is_control, " "));
+        let mut line = lines.join("; ").replace(char::is_control, " ");
+        if is_cut {
+            line.insert_str(0, "...");
+        }
+        if was_full && !says_full(&line) {
+            line = format!("{NO_SPACE}; {line}");
+        }
+        say.send_replace(line);
     }
 }
 
@@ -350,6 +366,14 @@ mod tests {
     use super::*;
 
     const SH: Tool = Tool { program: "sh", package: "dash" };
+
+    #[tokio::test]
+    async fn a_full_disk_is_not_drowned_by_the_errors_that_follow_from_it() {
+        let script = "exec >&2; echo write: No space left on device; yes no such file | head -n 5000; exit 1";
+        let error = SH.supervised().unwrap().args(["-c", script]).output().await.unwrap_err();
+        assert!(error.is_full(), "{error}");
+        assert!(error.to_string().len() < 2 * MAX_SAID_BYTES);
+    }
 
     #[tokio::test]
     async fn a_supervised_program_gets_no_copy_of_the_host_s_mounts() {
