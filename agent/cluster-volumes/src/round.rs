@@ -13,6 +13,7 @@ use agent_engine::volume::{Mark, Role as MarkRole, Stored};
 use agent_node::error::of_service_image;
 use agent_task::volume as rules;
 use agent_task::volume::{OnDisk, Step};
+use container_spec::mount::cluster::NO_ROOM;
 use data_gate::{Permit, node};
 use proto::v1::volume_assignment::Role;
 use proto::v1::volume_report::Kind;
@@ -126,8 +127,8 @@ impl ClusterVolumes {
             None => Kind::Copied,
         };
         let error = match fault {
-            Fault::Storage(error) if error.is_full() => "the target has no space left".to_owned(),
-            Fault::NoRoom(refusal) => format!("the target has no space left: {refusal}"),
+            Fault::Storage(error) if error.is_full() => NO_ROOM.to_owned(),
+            Fault::NoRoom(refusal) => format!("{NO_ROOM}: {refusal}"),
             other => other.to_string(),
         };
         self.report(reports(group, kind, |report| report.error.clone_from(&error))).await;

@@ -58,6 +58,8 @@ const NEEDS: [(&str, &str); 10] = [
 
 /// What a node reports when a volume of its own is in the way of the cluster's.
 pub const NAME_TAKEN: &str = "the node has another volume of that name";
+/// How a node's report begins when its disk is too full for a copy or a move.
+pub const NO_ROOM: &str = "the target has no space left";
 
 /// What is asked of a cluster volume. The default is a plain directory without copies or backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use container_spec::mount::cluster::NO_ROOM;
+
 use super::group::{Group, Groups};
 use crate::command::VolumeChange;
 use crate::command::plan::Outcome;
@@ -24,6 +26,12 @@ fn wanted(volume: &Volume) -> impl Iterator<Item = NodeId> {
 
 fn is_complete(volume: &Volume, node: &NodeId) -> bool {
     volume.copies.get(node).is_some_and(|copy| !copy.snapshot.is_empty())
+}
+
+/// Whether a node has failed to make its first copy, because its disk is too full.
+fn lacks_room(volume: &Volume, node: &NodeId) -> bool {
+    let Some(copy) = volume.copies.get(node) else { return false };
+    copy.is_wanted && copy.snapshot.is_empty() && copy.error.starts_with(NO_ROOM)
 }
 
 fn names_removed_node(state: &State, volume: &Volume) -> bool {
@@ -114,7 +122,8 @@ fn candidates(
         let own = count_on(copied, node);
         let complete = copied.iter().filter(|volume| is_complete(volume, node)).count();
         let of_others = if own > 0 { 0 } else { copies_per_node.get(node).copied().unwrap_or_default() };
-        (Reverse(own), Reverse(complete), of_others)
+        let is_full = copied.iter().any(|volume| lacks_room(volume, node));
+        (is_full, Reverse(own), Reverse(complete), of_others)
     });
     nodes
 }
@@ -137,6 +146,11 @@ fn choose_nodes(volume: &Volume, candidates: &[NodeId], exists: impl Fn(&NodeId)
     let count = usize::from(volume.options.copies);
     let mut nodes: Vec<NodeId> = candidates.iter().take(count).copied().collect();
     let mut missing = count - nodes.iter().filter(|node| is_complete(volume, node)).count();
+
+    // A full node keeps trying until another one has succeeded. Otherwise two full nodes would take turns for ever.
+    if missing > 0 {
+        nodes.extend(candidates.iter().skip(count).filter(|node| lacks_room(volume, node)));
+    }
 
     for node in wanted(volume) {
         if missing > 0 && is_complete(volume, &node) && exists(&node) && !nodes.contains(&node) {
@@ -173,6 +187,25 @@ mod tests {
 
         volume.copies.insert(new, copy("2"));
         assert_eq!(choose_nodes(&volume, &[new], |_| true), [new]);
+    }
+
+    #[test]
+    fn a_full_node_is_given_up_only_when_another_has_the_copy() {
+        let mut ids = Ids::new(1);
+        let [full, other] = [ids.node(), ids.node()];
+        let refused = VolumeCopy { error: format!("{NO_ROOM}: it needs 364 MiB"), ..copy("") };
+        let mut volume = Volume::default();
+        volume.options.copies = 1;
+        volume.copies = [(full, refused.clone())].into();
+        assert_eq!(choose_nodes(&volume, &[other, full], |_| true).len(), 2);
+
+        volume.copies.insert(other, refused);
+        for candidates in [[other, full], [full, other]] {
+            assert_eq!(choose_nodes(&volume, &candidates, |_| true).len(), 2);
+        }
+
+        volume.copies.insert(other, copy("1"));
+        assert_eq!(choose_nodes(&volume, &[other, full], |_| true), [other]);
     }
 
     #[test]
