@@ -38,13 +38,17 @@ fn shown(name: &str) -> Option<v1::Snapshot> {
 
 impl ClusterVolumes {
     async fn held_image(&self, name: &str) -> Result<(Assigned, Stored), Fault> {
-        let held = self.held(name).await?;
-        if !held.1.is_image {
-            return Err(Fault::refused(format!(
-                "volume {name} is a plain directory; give it a size in its driver_opts first"
-            )));
+        let (assigned, stored) = self.held(name).await?;
+        if stored.is_image {
+            return Ok((assigned, stored));
         }
-        Ok(held)
+
+        let way_on = if assigned.size_bytes == 0 {
+            "give it a size in its driver_opts first"
+        } else {
+            "its size takes effect when its tasks are replaced, as by `ctl service update --force SERVICE`"
+        };
+        Err(Fault::refused(format!("volume {name} is a plain directory; {way_on}")))
     }
 
     async fn check(&self, request: v1::CheckVolumeRequest) -> Result<(), Fault> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agent_base::now_ms;
+use agent_base::space::Work;
 use agent_engine::storage::Error;
 use agent_engine::storage::restic::{Backup, NewBackup, Repository};
 use agent_node::error::describe;
@@ -97,7 +98,8 @@ impl ClusterVolumes {
         }
 
         let backups = repository.list().await?.iter().map(shown).collect();
-        Ok(v1::OpenRepositoryResponse { exists: true, backups, report })
+        let is_beside_volumes = repository.is_on_disk_of(self.store().root()).await?;
+        Ok(v1::OpenRepositoryResponse { exists: true, backups, report, is_beside_volumes })
     }
 
     async fn change_key(&self, request: v1::ChangeRepositoryKeyRequest) -> Result<bool, Fault> {
@@ -184,7 +186,11 @@ impl ClusterVolumes {
                 (stored, read) => stored.map_err(Fault::refused).and(read.map_err(Fault::from)),
             }
         };
-        repository.while_answering(Box::pin(load)).await?
+
+        let engine = &self.0.engine;
+        let work = Work::new("the restore of images", &engine.config().data_dir);
+        let guarded = engine.space().run(work, Box::pin(load));
+        repository.while_answering(Box::pin(guarded)).await??
     }
 }
 

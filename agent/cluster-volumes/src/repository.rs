@@ -8,6 +8,7 @@ pub(crate) mod retention;
 use std::sync::Arc;
 
 use agent_base::problems;
+use agent_engine::storage::Error;
 use agent_engine::storage::restic::{Backup, Repository, Sighting};
 use data_gate::backups::{self, Found};
 use proto::v1::{
@@ -62,7 +63,12 @@ enum Vanished {
 impl Vanished {
     fn with_remedy(&self, location: &str) -> Fault {
         let destination = destination(location);
-        let remedy = if location.starts_with('/') { "mount that folder" } else { "bring that bucket back" };
+        let remedy = match self {
+            _ if !location.starts_with('/') => "bring that bucket back",
+            Self::Replaced(_) => "mount the folder that has the newest ones",
+            _ => "mount that folder",
+        };
+
         Fault::refused(format!(
             "{self}; {remedy}, or go on without them: ctl backup start-over {destination}"
         ))
@@ -277,14 +283,17 @@ impl ClusterVolumes {
         }
         for repository in repositories {
             let Err(fault) = repository.verify().await.map_err(Fault::from) else { continue };
-            if fault.is_interruption() {
+            // A store that is locked or out of reach has not been checked at all.
+            if !matches!(fault, Fault::Storage(Error::Tool { .. })) {
                 return Err(fault);
             }
 
             let advice = damage_advice(volume, repository.location());
             problems::set(
                 &damage_subject(volume),
-                [format!("the backups of volume {volume} failed their check. {advice}")],
+                [format!(
+                    "the backups of volume {volume} failed their check; for the cause and what to do, run `ctl backup verify --volume {volume}`"
+                )],
             );
             return Err(Fault::refused(format!("{fault}. {advice}")));
         }

@@ -28,6 +28,8 @@ const INCOMPLETE: &str = "incomplete";
 const INSTANT: &str = "instant=";
 /// restic's exit code when files have vanished while it read them.
 const FILES_VANISHED: i32 = 3;
+/// What restic says when another one holds a lock, before it names that one.
+const LOCKED: &str = "repository is already locked";
 /// So many backups are deleted by one run of restic, whose command line has a limit.
 const MAX_DELETED_AT_ONCE: usize = 5000;
 
@@ -246,7 +248,22 @@ impl Repository {
             running.finish_with(tolerated).await?;
             Ok(String::from_utf8_lossy(&printed).into_owned())
         };
-        self.while_answering(Box::pin(finished)).await?
+
+        match self.while_answering(Box::pin(finished)).await? {
+            Err(Error::Tool { said, .. }) if said.contains(LOCKED) => Err(self.locked(&said)),
+            outcome => outcome,
+        }
+    }
+
+    /// restic's own advice is `unlock`, which [`Repository::find`] runs each time.
+    fn locked(&self, said: &str) -> Error {
+        let (_, details) = said.split_once(LOCKED).unwrap_or_default();
+        let holder = details.split(';').next().unwrap_or_default().trim();
+        Error::Refused(format!(
+            "another restic has locked {} ({holder}); try again when it has ended. If it was killed, its lock is \
+             removed after 30 minutes",
+            self.location
+        ))
     }
 
     /// Does `work`, and gives it up if the repository's folder stops answering. Slow work is not given up.

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use agent_base::caller::Caller;
+use agent_base::space::Work;
 
 use super::Engine;
 use crate::EngineError;
@@ -57,14 +58,17 @@ impl Engine {
         let id = entry.id.clone();
         let comment = options.comment.clone();
         let name = name_of(options.image.as_ref());
-        let work = |caller| async move {
+
+        let commit = super::while_wanted(|caller| async move {
             let made = engine.commit_entry(&entry, options, caller).await;
             if made.is_err() {
                 engine.context.collect_quietly().await;
             }
             made
-        };
-        let image = super::while_wanted(work).await?;
+        });
+        let work = Work::new("the commit", &self.context.config.data_dir);
+        let image = self.space().run(work, Box::pin(commit)).await.map_err(PullError::NoRoom)??;
+
         let made = [("comment", comment), ("imageID", image.to_string()), ("imageRef", name)];
         // It may have been removed meanwhile; the image is there all the same.
         let _ = self.used(&id, "commit", made.into());

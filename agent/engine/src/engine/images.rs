@@ -128,14 +128,16 @@ impl Engine {
         let engine = self.clone();
         let edit =
             move |config: &mut serde_json::Map<String, serde_json::Value>| change(config, &instructions);
-        while_wanted(|caller| async move {
+        let import = while_wanted(|caller| async move {
             let made = engine.context.images.commit(new, edit, write, caller).await;
             if made.is_err() {
                 engine.context.collect_quietly().await;
             }
             Ok(made?)
-        })
-        .await
+        });
+
+        let work = Work::new("the import of the image", &self.context.config.data_dir);
+        self.space().run(work, import).await.map_err(PullError::NoRoom)?
     }
 }
 

@@ -1,6 +1,7 @@
 //! Opens or creates a repository, tells why it cannot be opened, and changes its password.
 
 use std::io::Write as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -192,7 +193,16 @@ impl Repository {
         Ok(())
     }
 
-    /// Creates it, empty.
+    /// Whether the repository is a folder on the same file system as `dir`.
+    pub async fn is_on_disk_of(&self, dir: &Path) -> Result<bool, Error> {
+        let Some(folder) = self.folder() else { return Ok(false) };
+
+        let device_of = |path: &Path| path.metadata().ok().map(|found| found.dev());
+        let device = folder::call(folder, device_of).await?;
+        Ok(device.is_some() && device == device_of(dir))
+    }
+
+    /// Creates the repository, empty.
     pub async fn create(&self, permit: Permit) -> Result<(), Error> {
         check_permit(permit, Act::StartEmpty)?;
 

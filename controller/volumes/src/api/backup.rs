@@ -1,5 +1,6 @@
 //! The Backups service. `crate::protection` does the work.
 
+mod destination;
 mod password;
 pub mod plan;
 mod policy;
@@ -32,8 +33,8 @@ impl Backups for Context {
         &self,
         request: Request<v1::SetBackupPolicyRequest>,
     ) -> Reply<v1::SetBackupPolicyResponse> {
-        policy::set(self, &self.caller(&request)?, request.into_inner()).await?;
-        Ok(Response::new(v1::SetBackupPolicyResponse {}))
+        let warnings = policy::set(self, &self.caller(&request)?, request.into_inner()).await?;
+        Ok(Response::new(v1::SetBackupPolicyResponse { warnings }))
     }
 
     async fn plan_backup(&self, request: Request<v1::BackUpRequest>) -> Reply<v1::PlanBackupResponse> {
@@ -87,7 +88,7 @@ impl Backups for Context {
         &self,
         request: Request<v1::StartBackupsOverRequest>,
     ) -> Reply<v1::StartBackupsOverResponse> {
-        policy::start_over(self, &self.caller(&request)?, &request.get_ref().destination).await?;
+        destination::start_over(self, &self.caller(&request)?, &request.get_ref().destination).await?;
         Ok(Response::new(v1::StartBackupsOverResponse {}))
     }
 

@@ -151,7 +151,9 @@ async fn save_images_and_state(
     let archives = save_images(context, state, !errors.is_empty(), &mut lacking).await;
 
     made.images.clear();
-    if !lacking.is_empty() && let Some(last) = &state.protection().last_backup {
+    if !lacking.is_empty()
+        && let Some(last) = &state.protection().last_backup
+    {
         // The last complete archives, which stand first, may have what these lack.
         made.images.extend(last.images.iter().take(state.nodes().count()).cloned());
     }

@@ -64,7 +64,9 @@ pub(super) async fn enable(global: &Global, args: EnableArgs) -> Result<(), Comm
         time_zone: args.time_zone,
     };
     let secret = Some(FileValue { data: read(&args.secret_file)? });
-    client(global).await?.set_backup_policy(SetBackupPolicyRequest { policy: Some(policy), secret }).await?;
+    let request = SetBackupPolicyRequest { policy: Some(policy), secret };
+    let answer = client(global).await?.set_backup_policy(request).await?.into_inner();
+    output::warnings(&answer.warnings);
 
     create::announce_freezes(global, BackUpRequest::default()).await?;
     status(global).await

@@ -13,16 +13,14 @@ use controller_core::command::protection::ProtectionChange;
 use controller_core::object::protection::BackupPolicy;
 use controller_core::volume::protection;
 use controller_core::{Command, NodeId, Schedule, State};
-use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
 use tonic::Status;
 
 use crate::Context;
 use crate::protection::schedule::{DAY, due};
-use crate::protection::{STATE_REPOSITORY, for_nodes, known, node, refused, seal};
+use crate::protection::{STATE_REPOSITORY, for_nodes, known, node, seal};
 
 const MAX_SECRET_BYTES: usize = 16 << 10;
-const MAX_PARALLEL: usize = 16;
 
 pub(super) fn get(state: &State) -> v1::GetBackupPolicyResponse {
     let policy = state.protection().policy.as_ref();
@@ -75,10 +73,11 @@ fn settings(policy: &v1::BackupPolicy) -> Result<Backup, String> {
         .map_err(|rule| rule.to_string().replace("backup-", ""))?
         .backup
         .unwrap_or_default();
-    match backup.keeps_less_than_its_interval() {
-        true => Err("keep: is shorter than the time between two backups".to_owned()),
-        false => Ok(Backup { secret: String::new(), ..backup }),
+
+    if backup.keeps_less_than_its_interval() {
+        return Err("keep: is shorter than the time between two backups".to_owned());
     }
+    Ok(Backup { secret: String::new(), ..backup })
 }
 
 pub(super) fn keys(secret: &[u8]) -> Result<Keys, Status> {
@@ -98,19 +97,30 @@ pub(super) fn command(policy: Option<BackupPolicy>) -> Command {
     Command::ChangeProtection { change: Box::new(ProtectionChange::SetPolicy(policy)), at: clock() }
 }
 
+/// Turns the cluster's backups on, changes them or turns them off. Returns warnings.
 pub(super) async fn set(
     context: &Context,
     caller: &Caller,
     request: v1::SetBackupPolicyRequest,
-) -> Result<(), Status> {
+) -> Result<Vec<String>, Status> {
     let mut policy = None;
     let mut opened = None;
+    let mut warnings = Vec::new();
     if let Some(wanted) = request.policy {
-        let backup = settings(&wanted).map_err(Status::invalid_argument)?;
+        let mut backup = settings(&wanted).map_err(Status::invalid_argument)?;
         let at = (!wanted.at.is_empty()).then(|| schedule(&wanted.at, wanted.time_zone, &backup));
         let at = at.transpose().map_err(Status::invalid_argument)?;
+
+        if let Some(old) = &context.store.state().protection().policy
+            && old.backup.destination() == backup.destination()
+        {
+            // With another spelling, such as a slash at the end, it would count as a new destination.
+            backup.to.clone_from(&old.backup.to);
+            warnings = side_effects(old, &backup, at.as_ref());
+        }
+
         let secret = request.secret.unwrap_or_default().data;
-        opened = check_destination(context, &backup, &keys(&secret)?).await?;
+        opened = check_destination(context, &backup, &keys(&secret)?, &mut warnings).await?;
         let secret = seal(&context.ca, &secret).map_err(ApiError::from)?;
         policy = Some(BackupPolicy { backup, at, secret, since: clock(), keep_all_until: None });
     }
@@ -119,7 +129,23 @@ pub(super) async fn set(
     if let Some((node, report)) = opened {
         known::record(context, node, vec![report]).await?;
     }
-    Ok(())
+    Ok(warnings)
+}
+
+/// New settings replace all old ones, so whoever changes one may lose another.
+fn side_effects(old: &BackupPolicy, backup: &Backup, at: Option<&Schedule>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if at.is_none()
+        && let Some(time) = old.at.as_ref().and_then(time_of_day)
+    {
+        warnings.push(format!("backups are no longer made at {time}; to keep that, add --at {time}"));
+    }
+    if backup.keeps_less_than(Some(&old.backup)) {
+        warnings.push(
+            "backups beyond the new --keep are deleted after a day, unless you raise it again".to_owned(),
+        );
+    }
+    warnings
 }
 
 /// One node opens or creates the state's repository, and all others have to find it. Returns that node's report.
@@ -127,6 +153,7 @@ async fn check_destination(
     context: &Context,
     backup: &Backup,
     keys: &Keys,
+    warnings: &mut Vec<String>,
 ) -> Result<Option<(NodeId, v1::RepositoryReport)>, ApiError> {
     let state = context.store.state();
     let first = node::any(&state)?;
@@ -136,46 +163,15 @@ async fn check_destination(
         ..v1::AssignedBackup::default()
     };
     known::add_to(&mut repository, &state, &first.id, backup);
-    let opened = node::open(context, first, repository.clone(), true).await?;
 
-    let mut checks = Vec::new();
-    for other in state.nodes().filter(|node| node.is_ready() && node.id != first.id) {
-        let repository = repository.clone();
-        checks.push(async move {
-            if node::open(context, other, repository, false).await?.exists {
-                return Ok(());
-            }
-            Err(refused(format!(
-                "nodes {} and {} do not share {}; choose S3, or a folder that all nodes mount",
-                first.name, other.name, backup.to
-            )))
-        });
+    let opened =
+        super::destination::open_on_all_nodes(context, &state, first, &backup.to, &repository).await?;
+    if opened.is_beside_volumes {
+        warnings.push(format!(
+            "{} is on the same disk as the volumes of node {}, and would be lost with them; if you meant a share, \
+             check its name and that it is mounted",
+            backup.to, first.name
+        ));
     }
-    futures::stream::iter(checks).buffer_unordered(MAX_PARALLEL).try_collect::<()>().await?;
-
     Ok(opened.report.map(|report| (first.id, report)))
-}
-
-/// Forgets the repositories that a destination had.
-pub(super) async fn start_over(
-    context: &Context,
-    caller: &Caller,
-    destination: &str,
-) -> Result<(), ApiError> {
-    // A backup that is running would report the repositories again.
-    let _alone = context.backup_lock.lock().await;
-    let state = context.store.state();
-    let protection = state.protection();
-
-    let trimmed = destination.trim_end_matches('/');
-    let mut places = protection.volume_backups.values().flat_map(|backups| &backups.places);
-    if !protection.destinations.contains_key(trimmed) && !places.any(|place| place.destination == trimmed) {
-        return Err(refused(format!(
-            "the cluster remembers no backups in {destination:.200}; name the folder or bucket as `ctl status` does"
-        )));
-    }
-
-    let change = Box::new(ProtectionChange::StartOver { destination: trimmed.to_owned() });
-    context.store.propose_as(caller, Command::ChangeProtection { change, at: clock() }).await?;
-    Ok(())
 }

@@ -116,7 +116,9 @@ pub async fn specs(
 fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), String> {
     let mounts = || spec.options.mounts.iter().filter(|mount| mount.is_of_cluster());
     if spec.mode.is_global() && mounts().next().is_some() {
-        return Err("a global service cannot mount a volume with `driver: cluster`, which is on one node".to_owned());
+        return Err(
+            "a global service cannot mount a volume with `driver: cluster`, which is on one node".to_owned()
+        );
     }
     if mounts().any(|mount| {
         mount.source.contains(".Node.")

@@ -115,7 +115,9 @@ fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError>
             backup.ok_or_else(|| ApiError::Precondition(format!("volume {volume} has no backups")))?;
         repository = backup.repository(&volume);
         secret.clone_from(&backup.secret);
-        if snapshot.is_empty() && let Some(last) = &known.backups.last {
+        if snapshot.is_empty()
+            && let Some(last) = &known.backups.last
+        {
             snapshot.clone_from(&last.id);
         }
     }
