@@ -2,6 +2,8 @@
 
 pub mod restore;
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use proto::v1::{BackUpRequest, ClusterVolume, Snapshot, StackVolume};
@@ -11,6 +13,8 @@ use super::{Row, bytes, time};
 
 /// The content of a backup of the cluster, apart from its volumes.
 pub const STATE: &str = "state and images";
+/// The clocks of a node and a client may differ by this much without a remark.
+const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
 /// What is backed up, listed, restored or verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,6 +99,9 @@ pub struct BackupRow {
     /// Backups that were made at one instant have the same time.
     #[serde(skip)]
     pub created_at_ms: u64,
+    /// Rises from each backup of a volume to its next, also where a clock was wrong.
+    #[serde(skip)]
+    order_ms: u64,
 }
 
 impl BackupRow {
@@ -110,6 +117,8 @@ impl BackupRow {
             size_bytes: (backup.size_bytes != 0).then_some(backup.size_bytes),
             made_by: None,
             created_at_ms: backup.created_at_ms,
+            // Older agents tell no order.
+            order_ms: if backup.order_ms == 0 { backup.created_at_ms } else { backup.order_ms },
         }
     }
 
@@ -147,10 +156,13 @@ impl Row for BackupRow {
     }
 
     fn cells(&self) -> Vec<String> {
+        let now_ms = time::now_ms();
+        let is_in_future = self.created_at_ms > now_ms + CLOCK_TOLERANCE_MS;
+
         vec![
             self.name.clone(),
             self.created_at.clone(),
-            time::age(self.created_at_ms, time::now_ms()),
+            if is_in_future { "wrong clock".to_owned() } else { time::age(self.created_at_ms, now_ms) },
             self.content.clone(),
             self.size_bytes.map_or("-".to_owned(), bytes),
             self.made_by.unwrap_or("-").to_owned(),
@@ -159,8 +171,20 @@ impl Row for BackupRow {
 }
 
 /// Sorts the newest first, and the backups of one instant by name.
+///
+/// A backup that was made while a clock was ahead stands behind the volume's later backups, as it does for a restore.
 pub fn sort(rows: &mut [BackupRow]) {
-    rows.sort_by(|a, b| b.created_at_ms.cmp(&a.created_at_ms).then_with(|| a.name.cmp(&b.name)));
+    rows.sort_by_key(|row| Reverse(row.order_ms));
+
+    let mut next_of_volume: BTreeMap<Option<String>, u64> = BTreeMap::new();
+    let mut times: BTreeMap<String, u64> = BTreeMap::new();
+    for row in rows.iter() {
+        let next_ms = next_of_volume.entry(row.volume.clone()).or_insert(u64::MAX);
+        *next_ms = row.created_at_ms.min(next_ms.saturating_sub(1));
+        times.insert(row.name.clone(), *next_ms);
+    }
+
+    rows.sort_by_cached_key(|row| (Reverse(times[&row.name]), row.name.clone()));
 }
 
 /// The outcome of verifying the backups of one volume, or of the state.
@@ -231,6 +255,25 @@ mod tests {
         assert_eq!(cells(7, 0)[0], "shop_db@4f0c21ab");
         assert_eq!(cells(7, 2048)[3..], ["volume of stack shop", "2.00 KiB", "this volume"]);
         assert_eq!(cells(3, 0)[4..], ["-", "an earlier volume"]);
+    }
+
+    #[test]
+    fn a_backup_from_a_clock_that_was_ahead_is_not_listed_as_the_newest() {
+        let ahead_ms = time::now_ms() + 3_600_000;
+        let row = |volume: &str, name: &str, created_at_ms, order_ms| {
+            let backup = Snapshot { name: name.into(), created_at_ms, order_ms, ..Default::default() };
+            BackupRow::of_volume(volume, None, &backup)
+        };
+        let mut rows = [
+            row("db", "first", 1000, 1000),
+            row("db", "ahead", ahead_ms, ahead_ms),
+            row("db", "last", 3000, ahead_ms + 1),
+            row("files", "last", 3000, 3007),
+        ];
+
+        sort(&mut rows);
+        assert_eq!(rows.each_ref().map(|row| &row.name), ["db@last", "files@last", "db@ahead", "db@first"]);
+        assert_eq!(rows[2].cells()[2], "wrong clock");
     }
 
     #[test]

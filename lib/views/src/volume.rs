@@ -89,7 +89,12 @@ impl NodeVolumeRow {
         let is_of_it = |record: &&v1::StackVolume| {
             record.name == volume.name && record.nodes.iter().any(|name| name == node)
         };
-        let records: Vec<_> = records.iter().filter(is_of_it).collect();
+        let mut records: Vec<_> = records.iter().filter(is_of_it).collect();
+        // A stack that was removed is named only until another one uses the volume.
+        if records.iter().any(|record| !record.services.is_empty()) {
+            records.retain(|record| !record.services.is_empty());
+        }
+
         let mut volume = VolumeRow::from(volume);
         volume.options.extend(cluster.iter().flat_map(|cluster| cluster.options.clone()));
         Self {
@@ -199,7 +204,8 @@ impl ClusterDetails {
         let backup_age = match volume.backup_at_ms {
             _ if repository.is_none() => String::new(),
             _ if problems.iter().any(|problem| problem.starts_with("backup failed")) => "failed".to_owned(),
-            0 if volume.has_backups => "earlier".to_owned(),
+            // The volume was renamed, restored or undeleted since its last backup.
+            0 if volume.has_backups => "see backup ls".to_owned(),
             0 => "none yet".to_owned(),
             at => time::age(at, now_ms),
         };
@@ -363,6 +369,22 @@ mod tests {
         let cells = ClusterDetails::new(&volume, &BTreeMap::new(), 6000).cells();
         assert_eq!(cells[1], "n2 5s, n3 incomplete, n4 5s (data on 2 nodes)");
         assert_eq!(nodes_with_data(&v1::ClusterVolume { is_lost: true, ..volume }), 1);
+    }
+
+    #[test]
+    fn a_volume_that_has_passed_to_another_stack_is_listed_under_that_one() {
+        let volume = v1::Volume { name: "data".into(), ..Default::default() };
+        let record = |stack: &str, services: Vec<String>| v1::StackVolume {
+            stack: stack.into(),
+            name: "data".into(),
+            nodes: vec!["n1".into()],
+            services,
+            ..Default::default()
+        };
+        let records = [record("shop", Vec::new()), record("store", vec!["store_db".into()])];
+
+        assert_eq!(NodeVolumeRow::new(&volume, "n1", &records, None).stacks, ["store"]);
+        assert_eq!(NodeVolumeRow::new(&volume, "n1", &records[..1], None).stacks, ["shop"]);
     }
 
     #[test]

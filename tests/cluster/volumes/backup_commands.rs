@@ -20,8 +20,9 @@ fn set_up(app: &App<'_>) {
     // With a time of day, no scheduled backup comes between those of the test, unless it runs in that minute.
     app.write("keys", "RESTIC_PASSWORD=open-sesame\n");
     let store = app.root().join("store");
-    let said = app.ctl(&format!("backup enable {} --secret-file keys --at 03:17", store.display()));
+    let said = app.said(&format!("backup enable {} --secret-file keys --at 03:17", store.display()));
     assert!(said.lines().any(|line| line.starts_with("keep:")), "each fact has its line: {said}");
+    assert!(said.contains("is on the same disk as the volumes of node n0"), "{said}");
 }
 
 fn write(app: &App<'_>, stack: &str, content: &str) {
@@ -65,6 +66,10 @@ fn the_cluster_a_stack_and_a_volume_are_restored_by_the_same_commands() {
         app.refused("backup restore --yes --volume app_data --at 24h", "has no backup until");
         app.refused("backup restore --yes --stack app 00000000", "stack app has no backup 00000000");
         app.refused("backup restore --state-only", "controller restore");
+        app.refused("backup restore --yes --volume app_data --as blog_data", "--as needs a new name");
+        app.refused("backup restore --yes --stack ap", "ctl volume undelete --stack ap");
+        app.refused("backup ls --stack ap", "ctl backup ls --volume ap_NAME");
+        assert!(app.said("backup ls --volume data").contains("neither a volume data nor a backup"));
         assert_eq!(read(app, "app"), "third");
 
         app.ctl("backup restore --yes --volume app_data --at 0s --as beside");
@@ -82,9 +87,23 @@ fn the_cluster_a_stack_and_a_volume_are_restored_by_the_same_commands() {
 }
 
 #[test]
+fn a_change_of_the_schedule_says_what_else_it_changes() {
+    on_nodes(1, |app| {
+        set_up(app);
+        wait::until("a backup is complete", TIMEOUT, || programs::outcome(&mut app.command("backup create")));
+
+        let said =
+            app.said(&format!("backup enable {}/store/ --secret-file keys --keep 2", app.root().display()));
+        assert!(said.contains("add --at 03:17") && said.contains("are deleted after a day"), "{said}");
+        assert!(!said.contains("none yet"), "a slash makes no new destination: {said}");
+    });
+}
+
+#[test]
 fn verify_fails_for_a_missing_or_damaged_backup_and_names_it() {
     on_nodes(1, |app| {
         set_up(app);
+        write(app, "blog", "first");
         app.refused("backup verify --volume app_data", "1 of 1 checks failed");
         wait::until("a backup is complete", TIMEOUT, || programs::outcome(&mut app.command("backup create")));
         assert_eq!(
@@ -101,6 +120,7 @@ fn verify_fails_for_a_missing_or_damaged_backup_and_names_it() {
         let rows: Vec<Value> = serde_json::from_slice(&output.stdout).expect("it prints a list");
         assert_eq!(Vec::from_iter(rows.iter().map(|row| row["error"].is_string())), [true, false, true]);
         assert_eq!(output.status.code(), Some(7));
+        app.refused("backup restore --yes --stack blog", "cannot be restored, and nothing was replaced");
 
         app.refused("backup create --state-only", "--file");
         app.ctl("backup create --state-only --file state --passphrase-file keys");

@@ -71,6 +71,32 @@ fn nothing_is_written_where_backups_have_vanished_until_a_user_starts_over() {
 }
 
 #[test]
+fn starting_over_is_refused_while_only_one_node_lacks_the_share() {
+    on_nodes(2, |app| {
+        let [store, bare] = ["store", "bare"].map(|name| app.root().join(name));
+        app.write("keys", KEYS);
+        app.ctl("volume create --node n1 --driver cluster data");
+        app.ctl(&format!("backup enable {} --secret-file keys --at 03:00", store.display()));
+        back_up(app, "data");
+
+        // Each node has mounts of its own.
+        std::fs::create_dir(&bare).expect("/tmp is writable");
+        let on_n1 = |program| app.cluster.nodes[1].command(program);
+        programs::succeed(on_n1("mount").arg("--bind").arg(&bare).arg(&store));
+        let start_over = format!("backup start-over {}", store.display());
+        app.refused("volume backup data", &start_over);
+        app.refused(&start_over, "nodes n0 and n1 do not share");
+        programs::succeed(on_n1("umount").arg(&store));
+
+        // Nor does the node begin on its own disk when it loses the share right after a start-over.
+        app.ctl(&start_over);
+        programs::succeed(on_n1("mount").arg("--bind").arg(&bare).arg(&store));
+        app.refused("volume backup data", "are gone");
+        assert_eq!(entries(&bare), 0);
+    });
+}
+
+#[test]
 fn backups_follow_a_volume_through_a_rename_and_not_its_old_name() {
     on_nodes(1, |app| {
         app.write("keys", KEYS);

@@ -101,6 +101,39 @@ fn the_trash_outlasts_builds_and_their_caches_and_its_eviction_is_a_finding() {
     });
 }
 
+#[test]
+fn an_imported_or_committed_image_does_not_push_the_trash_out() {
+    on_small_disk(1, |app, disk| {
+        app.deploy(&file("{}"));
+        app.sh("app_db.1", "yes | head -c 10m >/data/table; sync");
+        app.ctl("stack rm --volumes --force app");
+        assert!(app.said("system df --node n0").contains("the trash takes another 10"));
+        app.ctl("run --node n0 --name large busybox dd if=/dev/urandom of=/table bs=1M count=60");
+        app.ctl("export --node n0 --output large.tar large");
+
+        for line in ["commit --node n0 large large", "image import --node n0 large.tar large"] {
+            disk.leave(20 << 20);
+            app.refused(line, "ctl volume purge");
+            assert!(app.ctl("volume trash").contains("app_data"));
+        }
+    });
+}
+
+#[test]
+fn a_copy_that_does_not_fit_on_its_node_is_made_on_another() {
+    on_small_disk(3, |app, _| {
+        app.ctl("node update --availability pause n2");
+        app.ctl("volume create --driver cluster --opt size=400m --opt copies=1 --node n1 copied");
+        app.laptop.wait_for_output("status", "the target has no space left");
+
+        app.ctl("node update --availability active n2");
+        app.wait_for("copied", "the node with room has its only copy", |volume| {
+            let copies = volume["cluster"]["copies"].as_array().cloned().unwrap_or_default();
+            matches!(&copies[..], [copy] if copy["node"] == "n2" && copy["age_ms"].is_u64())
+        });
+    });
+}
+
 fn use_up_inodes(dir: &Path) {
     std::fs::create_dir(dir).expect("the disk has room");
     let mut number = 0;

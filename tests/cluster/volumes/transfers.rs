@@ -70,9 +70,16 @@ fn a_sparse_file_fits_again_and_the_lock_of_a_lost_node_stops_no_backup() {
         wait::until_true("it has its lock", || {
             std::fs::read_dir(store.join("app_data/locks")).is_ok_and(|locks| locks.flatten().any(is_lock))
         });
+        let said = programs::said(&programs::output(&mut app.command("backup verify --volume app_data")));
+        assert!(said.contains("another restic has locked") && !said.contains("start-over"), "{said}");
         other.kill().and_then(|()| other.wait()).expect("it is our child");
 
         app.sh("app_db.1", "echo row >/data/holes; truncate -s 300M /data/holes");
+        // An old restic fills the volume with the hole, and then complains of each of these.
+        app.sh(
+            "app_db.1",
+            "mkdir /data/more; for i in $(seq 300); do head -c 9k /dev/urandom >/data/more/$i; done",
+        );
         app.ctl("volume backup app_data");
         app.ctl("volume restore app_data");
         assert_eq!(app.sh("app_db.1", "head -c 4 /data/holes; stat -c %s /data/holes"), "row\n314572800\n");

@@ -55,3 +55,32 @@ fn undos_lead_back_to_the_data_from_before_two_restores_or_an_import() {
         assert_eq!(app.rows(), "monday today later");
     });
 }
+
+#[test]
+fn a_stack_that_is_removed_while_a_node_is_down_says_what_its_undo_lacks() {
+    on_nodes(2, |app| {
+        let seed = "seed: {<<: *task, command: ['true'], deploy: {mode: replicated-job}}";
+        let with_seed = file("{driver: cluster}").replace("services: {", &format!("services: {{{seed}, "));
+        app.write("keys", "unused");
+        app.deploy(&with_seed);
+        app.add_row("monday");
+        let holder = app.holder("app_data");
+        app.cluster.nodes[holder].stop();
+        app.laptop.wait_for_output("node ls", "down");
+
+        app.refused(
+            "stack rm --volumes --force app",
+            &format!("app_data is removed as soon as node n{holder} is back"),
+        );
+        app.refused("volume undelete --stack app", "ctl volume undelete app_data");
+
+        app.cluster.nodes[holder].start_agent();
+        app.laptop.wait_for_output("volume trash", "app_data");
+        app.ctl("volume undelete app_data");
+        let plan = app.said("deploy --yes");
+        assert!(plan.contains("jobs run as if for the first time: app_seed"), "{plan}");
+        assert_eq!(app.rows(), "monday");
+
+        assert_eq!(undo_of(app, "stack rm --volumes --force app"), "volume undelete --stack app");
+    });
+}

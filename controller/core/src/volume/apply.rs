@@ -49,8 +49,9 @@ pub(crate) fn forget(state: &mut State, stack: &str, name: &str) -> Result<Vec<E
         return Err(Refusal::InUse { object: known.title(), by: by.into_iter().collect() });
     }
     if state.cluster_volume(name).is_some() {
-        let reason =
-            format!("volume {name} is managed by the cluster; remove it with a current `ctl volume rm {name}`");
+        let reason = format!(
+            "volume {name} is managed by the cluster; remove it with a current `ctl volume rm {name}`"
+        );
         return Err(Refusal::Volume { reason });
     }
     state.begin();

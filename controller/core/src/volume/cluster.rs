@@ -255,5 +255,8 @@ pub(crate) fn version_obstacle(node: &Node) -> Option<String> {
     if node.description.agent_generation >= crate::generation::CLUSTER_VOLUME {
         return None;
     }
-    Some(format!("the agent of node {} is too old to move, copy or back up volumes; upgrade it first", node.name))
+    Some(format!(
+        "the agent of node {} is too old to move, copy or back up volumes; upgrade it first",
+        node.name
+    ))
 }

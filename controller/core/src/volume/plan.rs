@@ -159,6 +159,29 @@ pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<Stri
     warnings.into_iter().collect()
 }
 
+/// A stack that is deployed anew has forgotten its jobs, so one that fills a database would run on the data that it has left.
+#[must_use]
+pub fn jobs_on_earlier_data(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Option<String> {
+    if state.services_of_stack(stack).next().is_some() {
+        return None;
+    }
+
+    let jobs = specs.iter().filter(|spec| spec.mode.is_job() && spec.schedule.is_none());
+    let jobs = Vec::from_iter(jobs.map(|spec| spec.name.as_str()));
+    if jobs.is_empty() {
+        return None;
+    }
+
+    let mut sources = specs.iter().flat_map(|spec| written(spec));
+    let with_data =
+        sources.find(|source| locate(state, stack, &source.name).is_some_and(|known| !known.is_new))?;
+    Some(format!(
+        "{} has data already, and the stack's jobs run as if for the first time: {}",
+        title(&with_data.name),
+        jobs.join(", ")
+    ))
+}
+
 /// Gives the `earlier` specification of a service the data that it has `now`, and says what it keeps that way.
 pub fn keep_data(state: &State, now: &ServiceSpec, earlier: &mut ServiceSpec) -> Vec<String> {
     let holds_data = |mount: &&Mount| mount.writes_data() && !mount.source.is_empty();

@@ -104,6 +104,8 @@ pub fn survey(
 ) -> Result<Survey, PlacementError> {
     let mut warnings = plan::check_sharing(state, stack, specs)?;
     warnings.extend(plan::data_left(state, stack, specs));
+    warnings.extend(plan::jobs_on_earlier_data(state, stack, specs));
+
     let mut surveyor = Surveyor {
         state,
         stack,

@@ -75,6 +75,11 @@ pub(super) async fn find(
         let known = cluster::known(global).await?;
         let current = known.iter().find(|volume| volume.name == *name);
         listing.rows = of_volume(client, name, current, place).await?;
+        if listing.rows.is_empty() && current.is_none() {
+            output::warnings(&[format!(
+                "there is neither a volume {name} nor a backup of one; `ctl volume ls --cluster` has the names"
+            )]);
+        }
     } else {
         let volumes = selection.volumes(global).await?;
         if selection.has_state(global, &super::policy(global).await?).await? {

@@ -4,7 +4,7 @@ use clap::builder::NonEmptyStringValueParser;
 use proto::v1::{ClusterVolume, RestoreRequest, VolumeOrigin};
 
 use super::list;
-use super::selection::Selection;
+use super::selection::{Selection, with_ways_to_find};
 use crate::cmd::usage;
 use crate::cmd::volume::restore::{self, Place, When};
 use crate::cmd::volume::{self, cluster};
@@ -193,6 +193,9 @@ async fn make_plan(
                 return Err(CommandError::from(status).hint(
                     "nothing was restored; restore stacks one by one:  ctl backup restore --stack STACK",
                 ));
+            }
+            Err(status) if !known.iter().any(|volume| choice.scope.contains(volume, &[])) => {
+                return Err(with_ways_to_find(status.into(), &choice.scope));
             }
             Err(status) => return Err(status.into()),
         }

@@ -45,12 +45,12 @@ impl Selection {
         let mut volumes = cluster::known(global).await?;
         volumes.retain(|volume| scope.contains(volume, &records));
 
-        let missing = match scope {
+        let missing = match &scope {
             Scope::Stack(stack) if volumes.is_empty() => format!("there is no volume of a stack {stack}"),
             Scope::Volume(volume) if volumes.is_empty() => format!("the cluster has no volume {volume}"),
             _ => return Ok(volumes),
         };
-        Err(CommandError::new(Kind::NotFound, missing).hint("list the volumes:  ctl volume ls --cluster"))
+        Err(with_ways_to_find(CommandError::new(Kind::NotFound, missing), &scope))
     }
 
     /// Whether the backups of the cluster's state are selected. A team's user selects only the team's volumes.
@@ -70,6 +70,16 @@ impl Selection {
         let caller = Target::from(global).status().await?.get_caller(GetCallerRequest {}).await?;
         Ok(caller.into_inner().user.is_none_or(|caller| user::stacks(&caller).is_none()))
     }
+}
+
+/// Adds where to look for a stack or a volume that is not there. Whoever asks has often just removed it by mistake.
+pub(super) fn with_ways_to_find(error: CommandError, scope: &Scope) -> CommandError {
+    let error = error.hint("list the volumes:  ctl volume ls --cluster");
+    let Scope::Stack(stack) = scope else { return error };
+
+    error.hint(format!("if they were removed today:  ctl volume undelete --stack {stack}")).hint(format!(
+        "a removed volume's backups are found by its name:  ctl backup ls --volume {stack}_NAME"
+    ))
 }
 
 /// Fails if none of the volumes has a destination for backups.

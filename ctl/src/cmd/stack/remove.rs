@@ -44,11 +44,14 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
                             `ctl user stacks`, may remove them"
             .to_owned()]);
     }
-    let question =
-        || format!("This deletes the data in the volumes of {}. Continue?", args.stacks.join(", "));
-    if args.volumes && !args.force && !terminal::confirm(&question())? {
+
+    let how_long = if args.now { "for good" } else { "after a day in the trash" };
+    let stacks = args.stacks.join(", ");
+    let question = format!("This deletes the data in the volumes of {stacks}, {how_long}. Continue?");
+    if args.volumes && !args.force && !terminal::confirm(&question)? {
         return Err(CommandError::internal("cancelled; nothing was removed"));
     }
+
     let client = client::with_progress(global, Style::Auto);
     for name in &args.stacks {
         let images = if args.rmi { images(global).await? } else { BTreeSet::new() };
@@ -96,12 +99,25 @@ async fn images(global: &Global) -> Result<BTreeSet<(String, String)>, CommandEr
     Ok(images.filter_map(|image| Some((image.split_once('@')?.0.to_owned(), image.clone()))).collect())
 }
 
-/// Goes on when a node cannot be reached, and names all that were left. Answers how many were removed.
+/// Removes a stack's volumes, says how to undo that, and returns how many there were.
 async fn remove_volumes(global: &Global, stack: &str, now: bool) -> Result<usize, CommandError> {
+    let removed = remove_from_all_nodes(global, stack, now).await?;
+    if removed > 0 && !now {
+        output::note(&format!(
+            "its volumes stay in the trash for a day:  ctl volume undelete --stack {stack}"
+        ));
+    }
+    Ok(removed)
+}
+
+/// Goes on when a node cannot be reached, and names all that were left.
+async fn remove_from_all_nodes(global: &Global, stack: &str, now: bool) -> Result<usize, CommandError> {
     let nodes =
         crate::cmd::control(global).await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let records = records::list(global).await?;
+
     let mut removed = 0;
+    let mut removed_later = Vec::new();
     let known = cluster::known(global).await?;
     for volume in known.iter().filter(|volume| !volume.is_plain || volume.is_lost) {
         // Older controllers name no owner, and the labels of a volume that was moved are on its node.
@@ -109,15 +125,21 @@ async fn remove_volumes(global: &Global, stack: &str, now: bool) -> Result<usize
             && volume.labels.is_empty()
             && volume.is_node_ready
             && records.iter().any(|record| record.stack == stack && record.name == volume.name);
-        let labels = match is_moved {
-            true => labels_on_node(&global.on_node(&volume.node), &volume.name).await?,
-            false => volume.labels.clone(),
+        let labels = if is_moved {
+            labels_on_node(&global.on_node(&volume.node), &volume.name).await?
+        } else {
+            volume.labels.clone()
         };
+
         if owner(Some(volume), &labels) == Some(stack) {
             cluster::remove(global, &volume.name, now).await?;
             removed += 1;
+            if !volume.is_node_ready && !volume.is_lost {
+                removed_later.push(volume);
+            }
         }
     }
+
     let mut failures = Vec::new();
     for node in nodes {
         match remove_volumes_of_node(&global.on_node(&node.id), stack, &known, now).await {
@@ -131,14 +153,20 @@ async fn remove_volumes(global: &Global, stack: &str, now: bool) -> Result<usize
         own.retain(|record| record.stack == stack && !records::is_path(record));
         return Ok(removed.max(records::forget_removed(global, &own).await?));
     };
-    let error = CommandError::new(kind, format!("stack {stack} is removed, but not all of its volumes are"));
-    let error =
-        failures.iter().fold(error, |all, (node, one)| all.hint(format!("node {node}: {}", one.message)));
-    Err(if kind == Kind::Denied {
-        error
-    } else {
-        error.hint(format!("try again:  ctl stack rm --volumes {stack}"))
-    })
+
+    let mut error =
+        CommandError::new(kind, format!("stack {stack} is removed, but not all of its volumes are"));
+    for (node, failure) in failures {
+        error = error.hint(format!("node {node}: {}", failure.message));
+    }
+    for volume in removed_later {
+        error =
+            error.hint(format!("volume {} is removed as soon as node {} is back", volume.name, volume.node));
+    }
+    if kind != Kind::Denied {
+        error = error.hint(format!("try again:  ctl stack rm --volumes {stack}"));
+    }
+    Err(error)
 }
 
 /// The label names the stack that created a volume, which may have passed to another one since.

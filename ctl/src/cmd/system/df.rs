@@ -2,12 +2,13 @@
 
 use std::process::ExitCode;
 
-use proto::v1::DiskUsageRequest;
 use proto::v1::images_client::ImagesClient;
+use proto::v1::volumes_client::VolumesClient;
+use proto::v1::{DiskUsageRequest, ListTrashRequest};
 
 use crate::error::CommandError;
 use crate::global::Global;
-use crate::output::rows::{ContainerSpaceRow, ImageSpaceRow, SpaceRow, VolumeSpaceRow};
+use crate::output::rows::{self, ContainerSpaceRow, ImageSpaceRow, SpaceRow, VolumeSpaceRow};
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Format};
 
@@ -32,8 +33,10 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             Some(shape) => shape::print(shape, &SpaceRow::all(&usage))?,
             None => output::list(global.output, &SpaceRow::all(&usage)),
         }
+        note_trash(global).await;
         return Ok(ExitCode::SUCCESS);
     }
+
     let images: Vec<ImageSpaceRow> = usage.images.iter().map(ImageSpaceRow::from).collect();
     let containers: Vec<ContainerSpaceRow> = usage.containers.iter().map(ContainerSpaceRow::from).collect();
     let volumes: Vec<VolumeSpaceRow> = usage.volumes.iter().map(VolumeSpaceRow::from).collect();
@@ -52,5 +55,17 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             output::list(Format::Table, &volumes);
         }
     }
+    note_trash(global).await;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Docker's table has no row for the trash, so its size is a note. An agent that does not tell it is no error.
+async fn note_trash(global: &Global) {
+    let Ok(host) = crate::cmd::host(global).await else { return };
+    let Ok(trash) = VolumesClient::new(host).list_trash(ListTrashRequest {}).await else { return };
+
+    let size: u64 = trash.get_ref().entries.iter().filter_map(|entry| entry.used_bytes).sum();
+    if size > 0 {
+        output::note(&format!("the trash takes another {}; see `ctl volume trash`", rows::bytes(size)));
+    }
 }

@@ -33,7 +33,18 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         None if super::means_cluster(global)? => return Err(unknown(&args.volume)),
         None => global.clone(),
     };
-    give_name_with_undo(&there, &args.volume, &args.name, args.replace, source.or(target).is_some()).await?;
+
+    let is_of_cluster = source.or(target).is_some();
+    match give_name_with_undo(&there, &args.volume, &args.name, args.replace, is_of_cluster).await {
+        // Only the node of the volume that is to be replaced was asked.
+        Err(error) if error.kind == Kind::NotFound && is_of_cluster && global.node.is_none() => {
+            return Err(
+                error.hint("if `ctl volume ls --cluster` shows it on another node, name that with --node")
+            );
+        }
+        outcome => outcome?,
+    }
+
     if let Some(source) = source.filter(|source| source.backup_at_ms != 0) {
         output::note(&format!("it keeps its backups; those so far are in {}", source.repository));
     }

@@ -7,7 +7,7 @@ use proto::v1::{
 };
 
 use super::cluster;
-use crate::error::CommandError;
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::moment;
 use crate::output::{self, time};
@@ -113,28 +113,67 @@ pub(super) async fn clone(global: &Global, args: CloneArgs) -> Result<ExitCode, 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut origin = args.place.origin(&args.source);
     let known = cluster::known(global).await?.into_iter().find(|known| known.name == origin.volume);
-    if let Some(known) = known.as_ref().filter(|known| known.is_node_ready && origin.repository.is_empty()) {
+
+    let mut snapshots = Vec::new();
+    if let Some(known) = &known
+        && known.is_node_ready
+        && origin.repository.is_empty()
+    {
         let request = ListSnapshotsRequest { volume: origin.volume.clone() };
         let listed = cluster::data(global, &known.node).await?.list_snapshots(request).await;
-        let snapshots = listed.map(|listed| listed.into_inner().snapshots).unwrap_or_default();
-        origin.is_backup = !snapshots.iter().any(|snapshot| snapshot.name == origin.snapshot);
+        snapshots
+            .extend(listed.into_iter().flat_map(|listed| listed.into_inner().snapshots).map(|one| one.name));
+        origin.is_backup = !snapshots.contains(&origin.snapshot);
     }
+
     let is_lost = known.is_some_and(|known| known.is_lost);
-    match args.name.filter(|name| *name != origin.volume || !is_lost) {
-        Some(name) => create_and_print(global, name, args.opt, origin).await,
-        None => {
-            in_place(
-                global,
-                RestoreRequest { volumes: vec![origin], ..RestoreRequest::default() },
-                &args.when,
-            )
-            .await
-        }
+    if let Some(name) = args.name.filter(|name| *name != origin.volume || !is_lost) {
+        return create_and_print(global, name, args.opt, origin).await;
     }
+
+    let request = RestoreRequest { volumes: vec![origin.clone()], ..RestoreRequest::default() };
+    let code = match in_place(global, request, &args.when).await {
+        // The ID of a backup is hexadecimal, so this name was meant as a snapshot's.
+        Err(error) if origin.is_backup && !origin.snapshot.chars().all(|digit| digit.is_ascii_hexdigit()) => {
+            return Err(error.hint(format!(
+                "it has no snapshot {} either; a restore takes the snapshots along to the trash:  ctl volume trash",
+                origin.snapshot
+            )));
+        }
+        outcome => outcome?,
+    };
+
+    if !snapshots.is_empty() && !args.when.dry_run {
+        output::note(&format!(
+            "its snapshots ({}) are in the trash too; take a new one before you try again",
+            snapshots.join(", ")
+        ));
+    }
+    Ok(code)
 }
 
 /// Restores volumes under their own names, and waits until their services run again.
 pub(in crate::cmd) async fn in_place(
+    global: &Global,
+    request: RestoreRequest,
+    when: &When,
+) -> Result<ExitCode, CommandError> {
+    let restore = Box::pin(restore_and_wait(global, request, when));
+    if when.dry_run {
+        return restore.await;
+    }
+
+    tokio::select! {
+        outcome = restore => outcome,
+        _ = tokio::signal::ctrl_c() => {
+            let message = "stopped waiting; if its backups were fetched already, the restore continues";
+            Err(CommandError::new(Kind::NotConverged, message)
+                .hint("what it has replaced can be undeleted for a day:  ctl volume trash"))
+        }
+    }
+}
+
+async fn restore_and_wait(
     global: &Global,
     request: RestoreRequest,
     when: &When,

@@ -101,7 +101,9 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
         all.iter().filter(|found| args.stack.as_ref().is_some_and(|stack| is_of_stack(&found.volume, stack)));
     let names: BTreeSet<&String> = of_stack.map(|found| &found.volume.name).chain(&args.volumes).collect();
     if names.is_empty() {
-        return Err(missing(&format!("of stack {}", args.stack.unwrap_or_default())));
+        let stack = args.stack.unwrap_or_default();
+        check_none_is_left(global, &stack).await?;
+        return Err(missing(&format!("of stack {stack}")));
     }
 
     let entries: Vec<&TrashEntry> = all.iter().map(|found| &found.entry).collect();
@@ -139,7 +141,31 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
     undo.print(global, &names).await;
 
     outcomes.into_iter().collect::<Result<(), _>>()?;
+    if let Some(stack) = &args.stack {
+        check_none_is_left(global, stack).await?;
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Fails if a removed volume of the stack has not reached the trash yet, because its node is down.
+async fn check_none_is_left(global: &Global, stack: &str) -> Result<(), CommandError> {
+    if cluster::known_if_any(global).await?.is_none() {
+        return Ok(());
+    }
+
+    let prefix = format!("{stack}_");
+    let all = cluster::all(&mut cluster::client(global).await?).await?;
+    let left = all.iter().filter(|volume| volume.is_removed && volume.name.starts_with(&prefix));
+    let names = Vec::from_iter(left.map(|volume| volume.name.as_str()));
+    if names.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!("a node that is down has the data of {}, which is not back yet", names.join(", "));
+    Err(CommandError::new(Kind::Unavailable, message).hint(format!(
+        "once the node is back, and before you deploy:  ctl volume undelete {}",
+        names.join(" ")
+    )))
 }
 
 /// Whether a volume was a stack's. One that was renamed for another stack still has the label of its first, so its name counts too.
