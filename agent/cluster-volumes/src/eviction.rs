@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn an_entry_that_is_to_replace_a_volume_stays() {
         let mut all = [entry(20, 500 * MIB, 9), entry(2, 500 * MIB, 9)];
-        all[0].entry.is_chosen = true;
+        all[0].entry.may_be_chosen = true;
 
         assert_eq!(chosen(&all, NO_BYTES), Some(1));
     }

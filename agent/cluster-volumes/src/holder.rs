@@ -1,8 +1,9 @@
 //! The part of the node that has a volume's live data: creating it, and keeping its mark and size as assigned.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use agent_base::problems;
 use agent_engine::boot_ms;
 use agent_engine::storage::rsync::Mirror;
 use agent_engine::volume::{Mark, Role, Stored, VolumeConfig};
@@ -18,8 +19,14 @@ use crate::round::mark;
 
 /// A volume with more directories, links and empty files is not empty.
 const MAX_EMPTY_ENTRIES: usize = 100;
+/// A volume that is to get a size waits this long for its containers to stop before that is a problem.
+const CONVERSION_PATIENCE: Duration = Duration::from_secs(30);
 const NO_LEASES: &str =
     "the keeper of this node is from before the upgrade and cannot enforce leases; drain and reboot the node";
+
+fn size_subject(volume: &str) -> String {
+    format!("size of volume {volume}")
+}
 
 /// Fails if the node has the record of a volume or trash entry, but not its directory, as when a disk is not mounted.
 pub(super) fn check_has_files(stored: &Stored) -> Result<(), Fault> {
@@ -81,7 +88,8 @@ impl ClusterVolumes {
             && (assigned.is_applied || !assigned.error.is_empty())
         {
             // Only once the controllers know that it is here, so that a new task can be prepared and the old one stops.
-            self.convert(assigned, &stored).await.map_err(|fault| too_small(fault, assigned.size_bytes))?;
+            let converted = self.convert(assigned, &stored, backups).await;
+            converted.map_err(|fault| too_small(fault, assigned.size_bytes))?;
         }
         let is_undescribed = *self.0.knows_disks.borrow()
             && assigned.labels.is_empty()
@@ -139,7 +147,12 @@ impl ClusterVolumes {
     }
 
     /// Copies a directory into an image: most of it while its containers run, and the rest when none does.
-    async fn convert(&self, assigned: &VolumeAssignment, stored: &Stored) -> Result<(), Fault> {
+    async fn convert(
+        &self,
+        assigned: &Assigned,
+        stored: &Stored,
+        backups: &mut Schedule,
+    ) -> Result<(), Fault> {
         let name = &assigned.name;
         let source = self.directory(stored.data.clone());
         let converted = async {
@@ -150,9 +163,7 @@ impl ClusterVolumes {
             stored.image.create_live().await?;
             let mut mirror = Mirror::new(stored.image.live());
             mirror.pass(&source, source.clock_ms().await?, false).await?;
-            while !self.0.engine.running_with(name).await.is_empty() {
-                tokio::time::sleep(10 * super::POLL).await;
-            }
+            self.wait_until_unused(assigned, backups).await;
             self.retire_for_now(name, stored.mark).await?;
 
             let last_pass = mirror.pass(&source, 0, true).await;
@@ -169,6 +180,7 @@ impl ClusterVolumes {
             () = self.changed(assigned, is_same) => Err(Fault::Busy(String::new())),
         };
 
+        problems::clear(&size_subject(name));
         let has_failed = outcome.as_ref().is_err_and(|fault| !matches!(fault, Fault::Busy(_)));
         let is_image_live = self.store().stored(name).is_none_or(|now| now.is_image);
         if has_failed && let Some(permit) = node::unfinished(is_image_live) {
@@ -176,6 +188,32 @@ impl ClusterVolumes {
         }
         self.update_mark(assigned, self.store().stored(name).and_then(|now| now.mark)).await?;
         outcome
+    }
+
+    /// A deploy stops the old task at once. But after a rollback, or beside a container that a user started, this can last
+    /// for ever, so it becomes a problem and the directory goes on being backed up.
+    async fn wait_until_unused(&self, assigned: &Assigned, backups: &mut Schedule) {
+        let name = &assigned.name;
+        let began = Instant::now();
+
+        while let Some(container) = self.0.engine.running_with(name).await.first() {
+            if began.elapsed() < CONVERSION_PATIENCE {
+                tokio::time::sleep(10 * super::POLL).await;
+                continue;
+            }
+
+            let summary = format!(
+                "volume {name} gets its size, and with it snapshots and copies, only once container {} has stopped; \
+                 for a task: ctl service update --force SERVICE",
+                container.name
+            );
+            problems::set(&size_subject(name), [summary]);
+            self.schedule_backup(assigned, backups);
+            tokio::time::sleep(50 * super::POLL).await;
+        }
+
+        // The directory that it reads is about to go.
+        backups.cancel();
     }
 
     async fn retire_for_now(&self, name: &str, mark: Option<Mark>) -> Result<(), Fault> {

@@ -45,10 +45,14 @@ pub(crate) fn to_wire(entry: &volume::TrashEntry, now_ms: u64) -> TrashEntry {
         key: entry.key().to_owned(),
         volume: Some(DiskVolume { name: entry.name.clone(), ..inventory::describe(&entry.stored) }),
         removed_at_ms: entry.at_ms,
-        expires_at_ms: expiry_ms(entry.at_ms, entry.kept, now_ms),
+        expires_at_ms: if is_unrecorded(entry) { 0 } else { expiry_ms(entry.at_ms, entry.kept, now_ms) },
         origin: origin.into(),
         used_bytes: entry.size.map(|size| size.bytes),
     }
+}
+
+fn is_unrecorded(entry: &volume::TrashEntry) -> bool {
+    entry.origin == Some(Origin::Unrecorded)
 }
 
 /// When an entry expires. While the wall clock agrees with the entry's age, every list shows the same moment.
@@ -101,11 +105,27 @@ impl ClusterVolumes {
     }
 
     fn observe(&self, entry: &volume::TrashEntry) -> node::TrashEntry {
+        let awaits_controllers = self.identity().is_ok() && self.0.assigned.borrow().is_none();
+
         node::TrashEntry {
             kept: entry.kept,
             is_unused: entry.is_unused,
-            is_chosen: self.is_replacement(entry.key()),
+            may_be_chosen: awaits_controllers || self.is_replacement(entry.key()),
+            is_unrecorded: is_unrecorded(entry),
         }
+    }
+
+    /// Data that was found without a record is a problem until a user has decided about it.
+    fn warn_of_unrecorded(&self) {
+        let mut summaries = Vec::new();
+        for entry in self.store().trash_entries().iter().filter(|entry| is_unrecorded(entry)) {
+            summaries.push(format!(
+                "the files of volume {} had no record, and wait in the trash; purge them, or: ctl volume undelete {}",
+                entry.name,
+                entry.key()
+            ));
+        }
+        problems::set("volumes without a record", summaries);
     }
 
     /// Measures each new entry.
@@ -122,7 +142,12 @@ impl ClusterVolumes {
         let mut changes = self.store().changes();
         let mut saved_at = Instant::now();
 
-        while !self.store().trash_entries().is_empty() || changes.changed().await.is_ok() {
+        loop {
+            self.warn_of_unrecorded();
+            if self.store().trash_entries().is_empty() && changes.changed().await.is_err() {
+                return;
+            }
+
             let room = Room::on(self.store().root()).unwrap_or_default();
             tokio::time::sleep(space::time_to_reach(&room, Level::Full).max(MIN_PAUSE)).await;
 
@@ -142,11 +167,6 @@ impl ClusterVolumes {
     }
 
     async fn expire_trash(&self) -> Result<(), VolumeError> {
-        // Until the controllers have spoken, any entry may be one that they have chosen.
-        if self.identity().is_ok() && self.0.assigned.borrow().is_none() {
-            return Ok(());
-        }
-
         for entry in self.store().trash_entries() {
             if let Some(permit) = node::expire(self.observe(&entry)) {
                 self.store().delete(entry.key(), permit).await?;

@@ -176,9 +176,6 @@ impl ClusterVolumes {
         labels.extend(assigned.labels.clone());
         let mark = Mark { needs_lease: assigned.lease_ms != 0, ..mark(assigned, MarkRole::Live) };
         self.store().rename(&assigned.replacement, &assigned.name, Some(mark), Some(labels)).await?;
-
-        // A warning about files that were found without a record advises this very step.
-        agent_base::problems::clear(&format!("volume {}", assigned.name));
         Ok(())
     }
 

@@ -463,13 +463,13 @@ impl Volumes {
     }
 
     /// Where directories lie while they are being deleted.
-    fn trash(&self) -> PathBuf {
+    fn discard_dir(&self) -> PathBuf {
         self.inner.root.join("trash")
     }
 
-    fn fresh_trash(&self) -> PathBuf {
+    fn fresh_discard_path(&self) -> PathBuf {
         loop {
-            let path = self.trash().join(self.inner.next.fetch_add(1, Ordering::Relaxed).to_string());
+            let path = self.discard_dir().join(self.inner.next.fetch_add(1, Ordering::Relaxed).to_string());
             if !path.exists() {
                 return path;
             }

@@ -61,8 +61,9 @@ pub fn step(disk: OnDisk, assigned: &VolumeAssignment) -> Step {
     let role = assigned.role();
     let pending = assigned.pending();
     // A stack's volume that is yet to become the cluster's does not exist if its first task was stopped early.
-    let may_create =
-        pending == Pending::Create || pending == Pending::Adopt && assigned.epoch == 1 && !assigned.is_plain;
+    let may_be_unmade = assigned.epoch == 1 && !assigned.is_plain && !assigned.has_had_data;
+    let may_create = pending == Pending::Create || (pending == Pending::Adopt && may_be_unmade);
+
     let OnDisk::Cluster { id, epoch, is_live } = disk else {
         return match (role, pending, disk) {
             (Role::Holder, _, OnDisk::Nothing) if may_create => Step::Create,
@@ -222,6 +223,13 @@ mod tests {
             let assigned = VolumeAssignment { trash_before_epoch: 3, ..assigned(role, pending, 2) };
             assert_eq!([true, false].map(|is_live| step(disk(2, is_live), &assigned)), [Step::Trash; 2]);
         }
+    }
+
+    #[test]
+    fn a_volume_that_has_had_data_is_not_created_when_there_is_nothing_to_adopt() {
+        let first = VolumeAssignment { epoch: 1, ..assigned(Role::Holder, Pending::Adopt, 0) };
+        assert_eq!(step(OnDisk::Nothing, &first), Step::Create);
+        assert_eq!(step(OnDisk::Nothing, &VolumeAssignment { has_had_data: true, ..first }), Step::Missing);
     }
 
     fn all_assignments() -> Vec<VolumeAssignment> {

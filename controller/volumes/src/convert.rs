@@ -167,6 +167,10 @@ fn for_holder(state: &State, volume: &Volume, mut told: v1::VolumeAssignment) ->
         Some(Pending::Replace { .. }) => volume_assignment::Pending::Replace,
     });
     match volume.pending().cloned() {
+        Some(Pending::Adopt) => {
+            let mut locations = state.locations().filter(|location| location.name == volume.name);
+            told.has_had_data = locations.any(|location| volume.is_meant_by(location) && !location.is_new);
+        }
         Some(Pending::Replace { from, handed_over }) => {
             told.replacement = from;
             told.handed_over_epoch = handed_over;

@@ -19,14 +19,17 @@ pub struct TrashEntry {
     pub kept: Duration,
     /// The data was fetched for a restore or an import, and no container has used it.
     pub is_unused: bool,
-    /// The controllers have chosen it to replace a volume.
-    pub is_chosen: bool,
+    /// The controllers have chosen the entry to replace a volume, or have not yet told this agent whether they have.
+    pub may_be_chosen: bool,
+    /// Nobody removed this data: it was found without a record. Only a user deletes it.
+    pub is_unrecorded: bool,
 }
 
 /// Permits deleting an entry that has had its day.
 #[must_use]
 pub fn expire(entry: TrashEntry) -> Option<Permit> {
-    permit_if(entry.kept >= TRASH_PERIOD && !entry.is_chosen, Policy::TrashExpired)
+    let must_stay = entry.may_be_chosen || entry.is_unrecorded;
+    permit_if(entry.kept >= TRASH_PERIOD && !must_stay, Policy::TrashExpired)
 }
 
 /// The disk that has the trash.
@@ -44,8 +47,9 @@ pub struct Disk {
 #[must_use]
 pub fn evict(entry: TrashEntry, disk: Disk) -> Option<Permit> {
     let is_last_resort = disk.is_full && disk.has_given_up_caches && !disk.has_own_work;
-    let is_needed = entry.is_chosen || (entry.is_unused && entry.kept < FETCHED_PERIOD);
-    permit_if(is_last_resort && !is_needed, Policy::TrashEvicted)
+    let is_awaited = entry.is_unused && entry.kept < FETCHED_PERIOD;
+    let must_stay = entry.may_be_chosen || entry.is_unrecorded || is_awaited;
+    permit_if(is_last_resort && !must_stay, Policy::TrashEvicted)
 }
 
 /// Data of a cluster volume, as the mark on the node's disk describes it.
@@ -67,7 +71,7 @@ pub struct Assignment {
     /// The volume's current epoch.
     pub epoch: u64,
     /// The controllers have accounted for all that this node's containers wrote in this epoch: another node has
-    /// confirmed that it has it, or a user has removed or replaced it.
+    /// confirmed that it has it, or a user has removed or replaced it. 0 stands for no epoch.
     pub handed_over_epoch: u64,
     /// A user has removed or replaced the data of earlier epochs.
     pub trash_before_epoch: u64,
@@ -210,14 +214,18 @@ pub struct Unrecorded {
     pub has_files: bool,
     /// The folder has the name of an anonymous volume.
     pub is_anonymous: bool,
-    /// The node has the records of its last run, so at most those that were written just before a crash are missing.
-    pub has_records: bool,
+    /// The node has the records of its last run, and the folder was made during that run. So its record was about to be
+    /// written when the agent crashed.
+    pub is_from_last_run: bool,
 }
 
 /// Permits deleting what a crash left of a volume that was being created. Anything else may be somebody's data.
 #[must_use]
 pub fn unrecorded(directory: Unrecorded) -> Option<Permit> {
-    permit_if(!directory.has_files || (directory.is_anonymous && directory.has_records), Policy::Unfinished)
+    permit_if(
+        !directory.has_files || (directory.is_anonymous && directory.is_from_last_run),
+        Policy::Unfinished,
+    )
 }
 
 /// Why an act was permitted, for its event.
@@ -270,7 +278,7 @@ mod tests {
     fn an_entry_expires_after_a_day_unless_it_is_to_replace_a_volume() {
         assert_eq!(expire(kept(24 * 60 - 1)), None);
         assert_eq!(reason(expire(kept(24 * 60))), Some(Reason::Policy(Policy::TrashExpired)));
-        assert_eq!(expire(TrashEntry { is_chosen: true, ..kept(48 * 60) }), None);
+        assert_eq!(expire(TrashEntry { may_be_chosen: true, ..kept(48 * 60) }), None);
     }
 
     #[test]
@@ -284,9 +292,15 @@ mod tests {
 
     #[test]
     fn a_full_disk_spares_data_that_a_restore_waits_for() {
-        assert_eq!(evict(TrashEntry { is_chosen: true, ..kept(600) }, FULL), None);
+        assert_eq!(evict(TrashEntry { may_be_chosen: true, ..kept(600) }, FULL), None);
         assert_eq!(evict(TrashEntry { is_unused: true, ..kept(59) }, FULL), None);
         assert!(evict(TrashEntry { is_unused: true, ..kept(60) }, FULL).is_some());
+    }
+
+    #[test]
+    fn data_that_nobody_removed_outlasts_its_day_and_a_full_disk() {
+        let found = TrashEntry { is_unrecorded: true, ..kept(48 * 60) };
+        assert_eq!([expire(found), evict(found, FULL)], [None; 2]);
     }
 
     #[test]
@@ -352,9 +366,9 @@ mod tests {
 
     #[test]
     fn a_missing_record_alone_deletes_no_files() {
-        let named = Unrecorded { has_files: true, is_anonymous: false, has_records: true };
+        let named = Unrecorded { has_files: true, is_anonymous: false, is_from_last_run: true };
         assert_eq!(unrecorded(named), None);
-        assert_eq!(unrecorded(Unrecorded { is_anonymous: true, has_records: false, ..named }), None);
+        assert_eq!(unrecorded(Unrecorded { is_anonymous: true, is_from_last_run: false, ..named }), None);
 
         assert!(unrecorded(Unrecorded { is_anonymous: true, ..named }).is_some());
         assert!(unrecorded(Unrecorded { has_files: false, ..named }).is_some());

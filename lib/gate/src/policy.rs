@@ -99,7 +99,7 @@ impl Policy {
             Self::TrashExpired => Description {
                 act: Act::Delete,
                 what: "an entry of the trash is deleted",
-                when: "it has been there for a day of the agent's running time, whatever the clock says",
+                when: "it has been there for a day of the agent's running time, whatever the clock says; files that were found without a record stay until you purge them",
                 undo: "only from a backup",
             },
             Self::TrashEvicted => Description {
@@ -206,7 +206,7 @@ impl Policy {
                 act: Act::Delete,
                 what: "the volumes of a preview are deleted, without the trash",
                 when: "the preview was removed: by you, with its pull request, or at the end of the lifetime that it was given",
-                undo: "not possible; rename a volume beforehand to keep it",
+                undo: "not possible; to keep a volume, first give it a name that does not begin with the preview's",
             },
             Self::JobRetried => Description {
                 act: Act::Repeat,

@@ -317,7 +317,10 @@ impl TrashRow {
             removed_at: time::rfc3339(entry.removed_at_ms),
             expires_at: time::rfc3339(entry.expires_at_ms),
             age: time::age(entry.removed_at_ms, time::now_ms()),
-            time_left: time::until(entry.expires_at_ms, time::now_ms()),
+            time_left: match entry.expires_at_ms {
+                0 => "never".to_owned(),
+                at_ms => time::until(at_ms, time::now_ms()),
+            },
         }
     }
 }

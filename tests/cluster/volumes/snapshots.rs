@@ -51,10 +51,36 @@ fn a_volume_gets_a_size_snapshots_and_clones_and_keeps_its_data() {
         app.ctl("volume snapshot rm app_data@second");
         assert!(!app.ctl("volume snapshot ls app_data").contains('@'));
         app.refused("volume snapshot rm", "ctl volume snapshot rm VOLUME@NAME");
+
+        app.ctl("volume snapshot app_data@third");
+        assert!(app.said("volume restore app_data@third").contains("snapshots (third) are in the trash too"));
+        app.refused("volume restore app_data@third", "it has no snapshot third either");
+
         app.ctl("volume clone app_data ls");
         assert!(app.ctl("volume snapshot ls").starts_with("ls@"), "the word alone names a volume");
         app.refused("volume --node n0 rm --cluster ls", "cannot be used with");
         app.ctl("volume rm --cluster now then ls");
         assert_eq!(app.ctl("volume ls --quiet"), "app_data\n");
+    });
+}
+
+#[test]
+fn a_volume_that_waits_for_its_size_is_a_finding_and_is_still_backed_up() {
+    on_nodes(1, |app| {
+        let backup = format!("x-backup: {{to: {}/store, secret: keys, every: 10s}}", app.root().display());
+        app.write("keys", "RESTIC_PASSWORD=sesame");
+        app.deploy(&super::backups::file(&format!("{{driver: cluster, {backup}}}")));
+        app.ctl("run --node n0 --detach --name guest --volume app_data:/data busybox sleep 1000");
+
+        app.ctl("volume resize app_data 256m");
+        app.laptop.wait_for_output("status", "volume app_data gets its size");
+        app.refused("volume snapshot app_data@early", "its size takes effect when");
+        let last = app.volume("app_data")["cluster"]["backup_at"].clone();
+        app.wait_for("app_data", "it has a new backup", |volume| volume["cluster"]["backup_at"] != last);
+
+        app.ctl("rm --node n0 --force guest");
+        app.ctl("service update --force app_db");
+        app.laptop.wait_for_success("volume snapshot app_data@late");
+        assert!(!app.said("status").contains("gets its size"));
     });
 }

@@ -27,6 +27,15 @@ pub(crate) struct Schedule {
     last: Option<LastBackup>,
 }
 
+impl Schedule {
+    /// Gives up the backup that is running, if there is one. It is due again afterwards.
+    pub(crate) fn cancel(&mut self) {
+        if self.running.take().is_some_and(|running| !running.is_finished()) {
+            self.attempt = None;
+        }
+    }
+}
+
 /// What this agent has heard of a volume's last backup.
 #[derive(Clone, Copy, Debug)]
 struct LastBackup {

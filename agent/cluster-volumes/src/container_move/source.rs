@@ -5,7 +5,7 @@ use std::time::Duration;
 use agent_engine::container::Update;
 use agent_engine::container::restart::RestartPolicy;
 use agent_engine::storage::Error;
-use agent_engine::volume::{Removal, Stored, VolumeError};
+use agent_engine::volume::{Origin, Removal, Stored, VolumeError};
 use agent_engine::{ContainerState, EngineError};
 use data_gate::node;
 use proto::v1::get_container_outcome_response::Outcome;
@@ -168,17 +168,11 @@ impl ClusterVolumes {
                 );
             }
             (Outcome::Taken, container) => {
-                if let Some(container) = container {
+                if let Some(container) = &container {
                     engine.remove(&container.id, true).await?;
                 }
                 for name in &offer.volumes {
-                    // The target has only the data that was in the engine's directory.
-                    let has_moved = self.store().stored(name).is_some_and(|stored| stored.is_movable());
-                    let Some(permit) = node::moved(has_moved) else { continue };
-                    match engine.remove_volume(name, Removal::ToTrash, permit).await {
-                        Ok(()) | Err(EngineError::Volume(VolumeError::InUse { .. })) => {}
-                        Err(error) => return Err(error.into()),
-                    }
+                    self.remove_moved_volume(name, container.is_some()).await?;
                 }
             }
             (Outcome::NotTaken, Some(container)) => {
@@ -195,6 +189,30 @@ impl ClusterVolumes {
         }
         self.0.moves.offers.lock().remove(ticket);
         self.write_journal(ticket, None).await
+    }
+
+    /// Removes a volume that the target has confirmed, unless another container has it.
+    ///
+    /// If the container was not here any more, somebody may have removed it and used the volume while the target could not
+    /// be asked. The volume then goes to the trash.
+    async fn remove_moved_volume(&self, name: &str, had_container: bool) -> Result<(), Fault> {
+        // The target has only the data that was in the engine's directory.
+        let has_moved = self.store().stored(name).is_some_and(|stored| stored.is_movable());
+        let Some(permit) = node::moved(has_moved) else { return Ok(()) };
+
+        let engine = &self.0.engine;
+        if !had_container {
+            let is_own = self.store().stored(name).is_some_and(|stored| stored.mark.is_none());
+            if is_own && engine.volume(name)?.containers.is_empty() {
+                self.store().move_to_trash(name, Origin::Removed, permit).await?;
+            }
+            return Ok(());
+        }
+
+        match engine.remove_volume(name, Removal::ToTrash, permit).await {
+            Ok(()) | Err(EngineError::Volume(VolumeError::InUse { .. })) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
     }
 }
 

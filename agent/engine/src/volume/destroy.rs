@@ -128,7 +128,7 @@ impl Volumes {
         let this = self.clone();
         let name = name.to_owned();
         blocking(move || match directory::discard(&this, &name, None)? {
-            Some(discarded) => directory::delete_trash(&discarded),
+            Some(discarded) => directory::delete_discarded(&discarded),
             None => Ok(()),
         })
         .await

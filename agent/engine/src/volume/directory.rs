@@ -1,5 +1,5 @@
 //! The directories of volumes on disk: `all/<name>/data`, beside it `copying` or `copied` while it is filled, and `trash/`
-//! for what is going. All of it blocks.
+//! for what is being deleted. Despite its name that is not the users' trash, whose entries stay in `all/`. All of it blocks.
 //!
 //! Whatever is in a volume was written by containers, so its tree is only walked by descriptor.
 
@@ -25,8 +25,8 @@ pub(super) fn open(volumes: &Volumes) -> Result<(), VolumeError> {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
         made.map_err(|error| host("create", &dir, error))?;
     }
-    for name in names(&volumes.trash())? {
-        if let Err(error) = delete_trash(&volumes.trash().join(name)) {
+    for name in names(&volumes.discard_dir())? {
+        if let Err(error) = delete_discarded(&volumes.discard_dir().join(name)) {
             tracing::warn!(%error, "cannot delete a removed volume; will retry at the next start");
         }
     }
@@ -153,15 +153,15 @@ pub(super) fn discard(
     project: Option<u32>,
 ) -> Result<Option<PathBuf>, VolumeError> {
     let of = volumes.of(name);
-    let trash = volumes.fresh_trash();
+    let discarded = volumes.fresh_discard_path();
     if let (Some(project), Ok(data)) = (project, open_data(volumes, name)) {
         // Not worth a failed removal: the project's files go, and its number is set anew when it is used again.
         let _ = agent_runtime::quota::forget(data.as_fd(), project);
     }
     // What is mounted for the volume is not its own and must not be deleted with it.
     super::open::unmount(volumes, name)?;
-    match fs::rename(&of, &trash) {
-        Ok(()) => Ok(Some(trash)),
+    match fs::rename(&of, &discarded) {
+        Ok(()) => Ok(Some(discarded)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(host("remove", &of, error)),
     }
@@ -169,7 +169,7 @@ pub(super) fn discard(
 
 /// Deletes a discarded volume. Its mount point stays until the agent's next start if another program has a recursive bind
 /// mount of a directory above it: the kernel refuses to remove it meanwhile.
-pub(super) fn delete_trash(path: &Path) -> Result<(), VolumeError> {
+pub(super) fn delete_discarded(path: &Path) -> Result<(), VolumeError> {
     // A mount of its image may have ended after its caller gave up.
     let image_root = agent_volume::image::Image::at(path).root();
     while rustix::mount::unmount(&image_root, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).is_ok() {}

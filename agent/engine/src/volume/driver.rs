@@ -86,7 +86,7 @@ impl Driver for Local {
         let project = self.project;
         self.run(volume, move |volumes, volume| {
             directory::discard(volumes, &volume.name, project)?
-                .map_or(Ok(()), |trash| directory::delete_trash(&trash))
+                .map_or(Ok(()), |discarded| directory::delete_discarded(&discarded))
         })
     }
 }

@@ -13,12 +13,12 @@ use crate::records::{Durability, Records, Table};
 const NEWS_DELAY: Duration = Duration::from_secs(2);
 const SERVICES_KEY: &str = "all";
 
-/// What becomes of the data of a volume that the cluster knows. That of others is always deleted.
+/// What becomes of the data of a volume that is removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Removal {
-    /// It can be brought back for a day.
+    /// A volume that the cluster knows can be brought back for a day. Any other is deleted at once, as in Docker.
     ToTrash,
-    /// It is deleted.
+    /// The data is deleted at once.
     Now,
 }
 

@@ -368,6 +368,23 @@ async fn files_whose_records_are_lost_go_to_the_trash_and_come_back() {
 }
 
 #[tokio::test]
+async fn an_anonymous_volume_that_is_older_than_the_records_is_no_leftover_of_a_crash() {
+    let place = Place::new();
+    let (records, volumes) = place.open().await;
+    let [leftover, older] = ["a", "b"].map(|digit| digit.repeat(64));
+    for name in [&leftover, &older] {
+        std::fs::create_dir_all(volumes.of(name).join("data/table")).unwrap();
+    }
+    let yesterday = std::time::SystemTime::now() - std::time::Duration::from_secs(86_400);
+    std::fs::File::open(volumes.of(&older)).unwrap().set_modified(yesterday).unwrap();
+    drop(volumes);
+    records.close().await;
+
+    let (_records, volumes) = place.open().await;
+    assert_eq!(Vec::from_iter(volumes.trash_entries().into_iter().map(|entry| entry.name)), [older]);
+}
+
+#[tokio::test]
 async fn a_volume_that_cannot_move_to_the_trash_is_not_deleted() {
     let place = Place::new();
     let (records, volumes) = place.open().await;

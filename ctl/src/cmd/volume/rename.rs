@@ -2,6 +2,7 @@
 
 use std::process::ExitCode;
 
+use container_spec::preview::{PREVIEW_LABEL, is_own_name};
 use proto::v1::{RenameVolumeRequest, ReplaceVolumeRequest};
 
 use super::cluster;
@@ -45,6 +46,15 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         outcome => outcome?,
     }
 
+    if let Some(source) = source
+        && source.labels.contains_key(PREVIEW_LABEL)
+        && is_own_name(&source.owner, &args.name)
+    {
+        output::warnings(&[format!(
+            "it is still deleted with its preview; to keep it, choose a name that does not begin with {}_",
+            source.owner
+        )]);
+    }
     if let Some(source) = source.filter(|source| source.backup_at_ms != 0) {
         output::note(&format!("it keeps its backups; those so far are in {}", source.repository));
     }

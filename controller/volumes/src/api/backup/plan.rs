@@ -190,9 +190,11 @@ impl Deploy<'_> {
                 return Ok(vec![format!("volume {name} cannot be backed up yet: {}", status.message())]);
             }
         };
-        let mut warnings = Vec::from_iter(
-            self.deletions(name, &backup, &backups).filter(|_| backup.keeps_less_than(before)),
-        );
+
+        let mut warnings = Vec::new();
+        if backup.keeps_less_than(before) {
+            warnings.extend(self.deletions(name, &backup, &backups));
+        }
         let renamed = places::renamed(self.live).remove(&backup.repository(name)).unwrap_or_default();
         if is_new && let Some(newest) = backups.iter().rfind(|backup| !renamed.contains(&backup.volume_id)) {
             warnings.push(format!("volume {name} starts empty, but has a backup of {}; to go on from it: ctl backup restore {name}@{}", choose::time(newest.created_at_ms), newest.name));
@@ -228,8 +230,11 @@ impl Deploy<'_> {
         if count == 0 {
             return None;
         }
+
+        // The cluster's own policy has no secret's name. It is not new, so it has no day of grace.
+        let when = if backup.secret.is_empty() { "beginning with its next backup" } else { "a day from now" };
         Some(format!(
-            "volume {name}: keep: {} deletes {count} of its {existing} backups, a day from now",
+            "volume {name}: keep: {} deletes {count} of its {existing} backups, {when}",
             retention.in_words()
         ))
     }
