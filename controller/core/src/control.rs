@@ -117,7 +117,7 @@ impl Control {
     pub fn take(&mut self, state: &State, input: Input, now: Timestamp) {
         if self.leading && self.last.since(now).max(now.since(self.last)) > GAP {
             self.leases.begin(state, now);
-            self.pass.restart_fences();
+            self.pass.note_jump(now.since(self.last));
         } else if self.leading && now.since(self.last) > MAX_STEP {
             self.leases.extend(now.since(self.last.plus(MAX_STEP)));
         }

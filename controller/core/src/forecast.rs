@@ -15,7 +15,7 @@ use crate::refusal::Refusal;
 use crate::schedule;
 use crate::state::State;
 use crate::time::Timestamp;
-use crate::volume::cluster::{self, Fences};
+use crate::volume::cluster::{self, Fences, Pauses};
 
 /// The most moves that are foreseen.
 const MAX_MOVES: usize = 2_000;
@@ -98,7 +98,7 @@ impl Future {
     /// Takes each move that the drain of a node starts to its end.
     fn move_volumes(&mut self, node: &NodeId) {
         let at = self.now;
-        for change in cluster::plan(&self.state, &mut Fences::default(), at).changes {
+        for change in cluster::plan(&self.state, &mut Fences::default(), &mut Pauses::default(), at).changes {
             let Change::Volume(change) = change else { continue };
             let VolumeChange::StartMove { volumes, from, to, .. } = (*change).clone() else { continue };
             if from != *node {

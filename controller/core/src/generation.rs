@@ -33,9 +33,12 @@ pub const GIT: u32 = 17;
 /// The first generation that remembers backup repositories, completed jobs, and what was done to data.
 pub const LASTING_RECORDS: u32 = 18;
 
+/// The first generation in which only the leader ends a pause of retention, after a day that it has counted.
+pub const COUNTED_PAUSES: u32 = 19;
+
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command in `command/generation.rs`.
-pub const GENERATION: u32 = 18;
+pub const GENERATION: u32 = 19;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use super::carry_out;
 use crate::command::Change;
 use crate::command::protection::{Inventory, ProtectionChange, RunningTask};
 use crate::event::Event;
-use crate::generation::LASTING_RECORDS;
+use crate::generation::{COUNTED_PAUSES, LASTING_RECORDS};
 use crate::ids::{NodeId, TaskId};
 use crate::membership::node;
 use crate::object::protection::{BackupPolicy, ClusterBackup, Recovery, Trash};
@@ -79,11 +79,15 @@ pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
 }
 
 fn backed_up(state: &mut State, backup: &ClusterBackup, at: Timestamp) {
+    let leader_ends_pauses = state.records(COUNTED_PAUSES);
     let protection = state.protection_mut();
     let Some(policy) = protection.policy.as_mut().filter(|policy| policy.backup.to == backup.to) else {
         return;
     };
-    policy.keep_all_until.take_if(|until| *until <= at);
+
+    if !leader_ends_pauses {
+        policy.keep_all_until.take_if(|until| *until <= at);
+    }
     protection.last_backup = Some(backup.clone());
 
     if backup.error.is_empty() {

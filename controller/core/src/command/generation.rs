@@ -139,6 +139,7 @@ impl VolumeChange {
     fn generation(&self) -> u32 {
         match self {
             Self::Replace { .. } | Self::Purge { .. } => generation::PROTECTION,
+            Self::ResumeClusterRetention => generation::COUNTED_PAUSES,
             Self::Create { .. }
             | Self::Relocate { .. }
             | Self::Configure { .. }

@@ -130,6 +130,8 @@ pub enum VolumeChange {
     Replace(Vec<Replacement>),
     /// Lets a shorter `keep` take effect.
     ResumeRetention { name: String },
+    /// The same for the `keep` of the cluster's backups.
+    ResumeClusterRetention,
     /// Has all data of a volume deleted at once.
     Purge {
         name: String,

@@ -12,7 +12,7 @@ use crate::reconcile::{RECONCILERS, View, node_health};
 use crate::schedule;
 use crate::state::State;
 use crate::time::Timestamp;
-use crate::volume::cluster::{self, Fences};
+use crate::volume::cluster::{self, Fences, Pauses};
 
 /// A plan that was proposed and is not yet seen in the State.
 #[derive(Debug)]
@@ -37,6 +37,7 @@ pub(super) struct Pass {
     /// Version of the State for which there was nothing to do about cluster volumes, and until when.
     volumes_settled: Option<(u64, Option<Timestamp>)>,
     fences: Fences,
+    pauses: Pauses,
     /// As [`View::clock_lead`].
     pub(super) clock_lead: Duration,
     /// Jobs whose next run was worked out by a clock that was ahead, each with that time.
@@ -123,14 +124,15 @@ impl Pass {
         self.propose(draft, services, state, now, ids)
     }
 
-    /// The leader's clock has jumped, so every failover waits for a whole lease again.
-    pub(super) fn restart_fences(&mut self) {
+    /// The leader's clock has jumped, so every failover waits for a whole lease again, and no pause of retention ends early.
+    pub(super) fn note_jump(&mut self, ahead: Duration) {
         self.fences = Fences::default();
+        self.pauses.skip(ahead);
         self.volumes_settled = None;
     }
 
     fn plan_volumes(&mut self, draft: &mut Draft, state: &State, now: Timestamp) {
-        let outcome = cluster::plan(&draft.state, &mut self.fences, now);
+        let outcome = cluster::plan(&draft.state, &mut self.fences, &mut self.pauses, now);
         let before = draft.changes.len();
         let is_settled = draft.take(outcome.changes) && draft.changes.len() == before;
         self.volumes_settled = is_settled.then_some((state.version(), outcome.due));

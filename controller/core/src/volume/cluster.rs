@@ -12,6 +12,7 @@ pub mod moves;
 pub mod owner;
 pub mod problems;
 pub mod remedy;
+mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use crate::volume::{self, Source};
 
 pub(crate) use self::failover::Fences;
 pub(crate) use self::leader::plan;
+pub(crate) use self::retention::Pauses;
 
 /// What a node is to a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use container_spec::mount::backup::{Backup, Retention};
 use container_spec::mount::cluster::Options;
 use controller_core::command::protection::{ProtectionChange, RepositoryReport};
 use controller_core::command::{Replacement, VolumeChange, VolumeNews, VolumeReport};
+use controller_core::control::{GAP, Input};
 use controller_core::finding::Observed;
 use controller_core::health::findings;
 use controller_core::object::protection::{BackupPolicy, ClusterBackup, DiskVolume};
@@ -295,4 +297,61 @@ fn a_job_follows_the_calendar_while_the_leader_s_clock_is_ahead() {
     cluster.control.set_clock_lead(Duration::ZERO);
     cluster.run(Duration::from_secs(61));
     assert!(runs(&cluster) > 0);
+}
+
+#[test]
+fn a_clock_that_jumps_ahead_does_not_end_the_day_before_a_shorter_keep() {
+    let mut cluster = with_clocks(&[0]);
+    let mut options = options_with_backups();
+    create(&mut cluster, "db", "n1", options.clone());
+    options.backup.as_mut().unwrap().keep = Some(Retention::Last(1));
+    change_volume(&mut cluster, VolumeChange::Configure { name: "db".into(), options: options.clone() });
+    let policy = BackupPolicy {
+        backup: options.backup.unwrap(),
+        at: None,
+        secret: Sealed("".into()),
+        since: cluster.now,
+        keep_all_until: None,
+    };
+    protect(&mut cluster, ProtectionChange::SetPolicy(Some(policy.clone())));
+    let paused = |cluster: &Cluster| {
+        let of_cluster = cluster.state.protection().policy.as_ref().unwrap().keep_all_until;
+        [cluster.state.volume("db").unwrap().backups.keep_all_until, of_cluster].map(|until| until.is_some())
+    };
+    cluster.settle();
+
+    cluster.now = cluster.now.plus(48 * HOUR);
+    cluster.run(Duration::from_secs(10));
+    let backup = ClusterBackup { to: policy.backup.to, at: cluster.now, ..ClusterBackup::default() };
+    protect(&mut cluster, ProtectionChange::BackedUp(backup));
+    assert_eq!(paused(&cluster), [true; 2]);
+
+    cluster.change_leader();
+    cluster.settle();
+    for (hours, is_paused) in [(23, true), (2, false)] {
+        // The longest steps that are no jump.
+        for _ in 0..hours * 3600 / GAP.as_secs() {
+            cluster.now = cluster.now.plus(GAP);
+            cluster.input(Input::Tick);
+        }
+        assert_eq!(paused(&cluster), [is_paused; 2]);
+    }
+}
+
+#[test]
+fn a_volume_that_loses_its_own_policy_gets_a_day_before_the_clusters_keep() {
+    let mut cluster = with_clocks(&[0]);
+    create(&mut cluster, "db", "n1", options_with_backups());
+    let backup = Backup { keep: Some(Retention::Last(1)), ..options_with_backups().backup.unwrap() };
+    let policy = BackupPolicy {
+        backup,
+        at: None,
+        secret: Sealed("".into()),
+        since: cluster.now,
+        keep_all_until: None,
+    };
+    protect(&mut cluster, ProtectionChange::SetPolicy(Some(policy)));
+
+    change_volume(&mut cluster, VolumeChange::Configure { name: "db".into(), options: Options::default() });
+    assert!(cluster.state.volume("db").unwrap().backups.keep_all_until.is_some());
 }

@@ -21,6 +21,7 @@ use container_spec::mount::cluster::Options;
 
 use crate::command::VolumeChange;
 use crate::event::Event;
+use crate::generation::COUNTED_PAUSES;
 use crate::ids::{NodeId, ServiceId};
 use crate::object::volume::{EmptyCheck, Pending, Transition, TransitionError, VolumeCopy};
 use crate::object::{DataLocation, Volume};
@@ -62,6 +63,9 @@ pub(crate) fn carry_out(
             events.push(Event::VolumeChanged(name));
         }
     }
+    if *change == VolumeChange::ResumeClusterRetention && next.protection != state.protection {
+        events.push(Event::ProtectionChanged);
+    }
 
     *state = next;
     Ok(events)
@@ -86,6 +90,7 @@ pub(crate) fn names(state: &State, change: &VolumeChange) -> BTreeSet<String> {
         | VolumeChange::ResumeRetention { name }
         | VolumeChange::Purge { name, .. }
         | VolumeChange::Remove { name, .. } => [name.clone()].into(),
+        VolumeChange::ResumeClusterRetention => BTreeSet::new(),
         VolumeChange::Replace(all) => all.iter().map(|one| one.volume.name.clone()).collect(),
         VolumeChange::StartMove { volumes, .. } | VolumeChange::Fence { volumes, .. } => {
             volumes.iter().cloned().collect()
@@ -101,6 +106,18 @@ pub(crate) fn names(state: &State, change: &VolumeChange) -> BTreeSet<String> {
         }
     }
     names
+}
+
+/// Whether a volume would keep fewer backups with these options.
+fn keeps_less(state: &State, name: &str, options: &Options) -> bool {
+    let old = state.volume(name).and_then(|volume| volume.options.backup.as_ref());
+    if let Some(new) = &options.backup {
+        return new.keeps_less_than(old);
+    }
+
+    // A volume that loses its own policy gets the cluster's.
+    let Some(policy) = &state.protection.policy else { return false };
+    state.records(COUNTED_PAUSES) && old.is_some() && policy.backup.keeps_less_than(old)
 }
 
 fn write(state: &mut State, change: &VolumeChange, at: Timestamp) -> Result<(), Refusal> {
@@ -119,13 +136,22 @@ fn write(state: &mut State, change: &VolumeChange, at: Timestamp) -> Result<(), 
             Ok(())
         }
 
-        VolumeChange::Configure { name, options } => update(state, name, |volume| {
-            let old_backup = volume.options.backup.as_ref();
-            if options.backup.as_ref().is_some_and(|new| new.keeps_less_than(old_backup)) {
-                volume.backups.keep_all_until = Some(at.plus(GRACE_PERIOD));
+        VolumeChange::Configure { name, options } => {
+            let keeps_less = keeps_less(state, name, options);
+            update(state, name, |volume| {
+                if keeps_less {
+                    volume.backups.keep_all_until = Some(at.plus(GRACE_PERIOD));
+                }
+                configure(volume, options);
+            })
+        }
+        VolumeChange::ResumeClusterRetention => {
+            if let Some(policy) = &mut state.protection_mut().policy {
+                policy.keep_all_until.take_if(|until| *until <= at);
             }
-            configure(volume, options);
-        }),
+            state.index.cluster_volumes = state.version;
+            Ok(())
+        }
         VolumeChange::ResumeRetention { name } => update(state, name, |volume| {
             if volume.backups.keep_all_until.is_some_and(|until| until <= at) {
                 volume.backups.keep_all_until = None;

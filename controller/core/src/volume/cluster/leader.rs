@@ -4,7 +4,7 @@ use data_gate::volumes::FailedVolume;
 
 use super::failover::{self, Fences};
 use super::group::Groups;
-use super::{copies, is_gone, moves, owner, successor, tasks_with};
+use super::{Pauses, copies, is_gone, moves, owner, successor, tasks_with};
 use crate::command::plan::Outcome;
 use crate::command::{Change, VolumeChange};
 use crate::generation;
@@ -14,7 +14,7 @@ use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::protection;
 
-pub(crate) fn plan(state: &State, fences: &mut Fences, now: Timestamp) -> Outcome {
+pub(crate) fn plan(state: &State, fences: &mut Fences, pauses: &mut Pauses, now: Timestamp) -> Outcome {
     let mut outcome = Outcome::default();
     fences.follow(state, now);
     if !state.records_cluster_volumes() || protection::is_learning(state) {
@@ -24,7 +24,8 @@ pub(crate) fn plan(state: &State, fences: &mut Fences, now: Timestamp) -> Outcom
     let mut changes = owner::plan(state);
     if state.records_disks() {
         give_ids(state, &mut changes);
-        follow_disks_and_resume_retention(state, now, &mut changes, &mut outcome);
+        follow_disks(state, &mut changes);
+        pauses.plan(state, now, &mut changes, &mut outcome);
     }
     changes.extend(state.cluster_volumes().filter_map(|volume| abandon_claim(state, volume)));
 
@@ -58,23 +59,11 @@ fn give_ids(state: &State, changes: &mut Vec<VolumeChange>) {
     }
 }
 
-fn follow_disks_and_resume_retention(
-    state: &State,
-    now: Timestamp,
-    changes: &mut Vec<VolumeChange>,
-    outcome: &mut Outcome,
-) {
+/// Moves the record of a lost volume to the node that has joined with its disk.
+fn follow_disks(state: &State, changes: &mut Vec<VolumeChange>) {
     for volume in state.volumes() {
         if is_gone(state, volume) && successor(state, volume).is_some() {
             changes.push(VolumeChange::Follow { name: volume.name.clone() });
-        }
-
-        match volume.backups.keep_all_until {
-            Some(until) if until <= now => {
-                changes.push(VolumeChange::ResumeRetention { name: volume.name.clone() });
-            }
-            Some(until) => outcome.look_again(until),
-            None => {}
         }
     }
 }

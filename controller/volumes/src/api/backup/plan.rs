@@ -230,11 +230,8 @@ impl Deploy<'_> {
         if count == 0 {
             return None;
         }
-
-        // The cluster's own policy has no secret's name. It is not new, so it has no day of grace.
-        let when = if backup.secret.is_empty() { "beginning with its next backup" } else { "a day from now" };
         Some(format!(
-            "volume {name}: keep: {} deletes {count} of its {existing} backups, {when}",
+            "volume {name}: keep: {} deletes {count} of its {existing} backups, a day from now",
             retention.in_words()
         ))
     }
