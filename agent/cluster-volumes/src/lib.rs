@@ -187,6 +187,8 @@ struct Shared {
     snapshots: tokio::sync::Mutex<u64>,
     transfers: Semaphore,
     moves: container_move::Moves,
+    /// The repositories whose old backups could not be deleted at the last attempt.
+    failed_cleanups: Mutex<BTreeSet<String>>,
     mount_points: MountPoints,
 }
 
@@ -229,6 +231,7 @@ impl ClusterVolumes {
             snapshots: tokio::sync::Mutex::default(),
             transfers: Semaphore::new(MAX_TRANSFERS),
             moves: container_move::Moves::default(),
+            failed_cleanups: Mutex::default(),
         }))
     }
 
@@ -304,6 +307,7 @@ impl ClusterVolumes {
                     running.remove(&name);
                     self.0.memory.lock().remove(&name);
                     agent_base::problems::clear(&repository::damage_subject(&name));
+                    agent_base::problems::clear(&repository::retention::subject(&name));
                 }
             }
         }

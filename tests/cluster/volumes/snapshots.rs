@@ -67,20 +67,21 @@ fn a_volume_gets_a_size_snapshots_and_clones_and_keeps_its_data() {
 #[test]
 fn a_volume_that_waits_for_its_size_is_a_finding_and_is_still_backed_up() {
     on_nodes(1, |app| {
-        let backup = format!("x-backup: {{to: {}/store, secret: keys, every: 10s}}", app.root().display());
         app.write("keys", "RESTIC_PASSWORD=sesame");
-        app.deploy(&super::backups::file(&format!("{{driver: cluster, {backup}}}")));
-        app.ctl("run --node n0 --detach --name guest --volume app_data:/data busybox sleep 1000");
+        app.ctl("secret create keys keys");
+        app.ctl("run --node n0 --detach --name guest --volume data:/data busybox sleep 1000");
 
-        app.ctl("volume resize app_data 256m");
-        app.laptop.wait_for_output("status", "volume app_data gets its size");
-        app.refused("volume snapshot app_data@early", "its size takes effect when");
-        let last = app.volume("app_data")["cluster"]["backup_at"].clone();
-        app.wait_for("app_data", "it has a new backup", |volume| volume["cluster"]["backup_at"] != last);
+        let backup = format!("--opt backup-to={}/store --opt backup-secret=keys", app.root().display());
+        app.ctl(&format!("volume adopt --node n0 --opt size=256m {backup} --opt backup-every=10s data"));
+        app.laptop.wait_for_output("status", "volume data gets its size");
+        app.refused("volume snapshot data@early", "its size takes effect when");
+        app.wait_for("data", "it has a backup", |volume| volume["cluster"]["backup_at"].is_string());
 
         app.ctl("rm --node n0 --force guest");
-        app.ctl("service update --force app_db");
-        app.laptop.wait_for_success("volume snapshot app_data@late");
-        assert!(!app.said("status").contains("gets its size"));
+        app.laptop.wait_for_success("volume snapshot data@late");
+        itest::wait::until_true("the finding ends", || {
+            !itest::programs::said(&itest::programs::output(&mut app.command("status")))
+                .contains("gets its size")
+        });
     });
 }

@@ -1,5 +1,6 @@
 //! Imports and exports, and restores that meet a hole or a lock.
 
+use std::path::Path;
 use std::process::Stdio;
 
 use itest::{programs, wait};
@@ -45,6 +46,40 @@ fn a_volume_comes_from_an_archive_or_a_docker_host_with_its_owners() {
     });
 }
 
+/// Leaves the lock of a restic that was killed on another host.
+fn leave_lock(repository: &Path) {
+    let script = "echo lost >/proc/sys/kernel/hostname; exec restic --no-cache -r $0 backup --stdin";
+    let mut other = std::process::Command::new("unshare");
+    other.args(["--uts", "sh", "-c", script]).arg(repository);
+    let mut other =
+        other.env("RESTIC_PASSWORD", "sesame").stdin(Stdio::piped()).spawn().expect("restic starts");
+
+    let is_lock = |entry: std::fs::DirEntry| entry.file_name().len() == 64;
+    wait::until_true("it has its lock", || {
+        std::fs::read_dir(repository.join("locks")).is_ok_and(|locks| locks.flatten().any(is_lock))
+    });
+    other.kill().and_then(|()| other.wait()).expect("it is our child");
+}
+
+#[test]
+fn a_lock_is_no_damage_but_a_finding_once_it_keeps_old_backups_from_being_deleted() {
+    on_nodes(1, |app| {
+        let store = app.root().join("store");
+        app.write("keys", "RESTIC_PASSWORD=sesame");
+        app.deploy(&file(&format!("{{x-backup: {{to: {}, secret: keys}}}}", store.display())));
+        app.ctl("volume backup app_data");
+        leave_lock(&store.join("app_data"));
+
+        let said = programs::said(&programs::output(&mut app.command("backup verify --volume app_data")));
+        assert!(said.contains("another restic has locked") && !said.contains("start-over"), "{said}");
+
+        for _ in 0..2 {
+            app.ctl("volume backup app_data");
+        }
+        app.laptop.wait_for_output("status", "old backups are not deleted");
+    });
+}
+
 #[test]
 fn a_sparse_file_fits_again_and_the_lock_of_a_lost_node_stops_no_backup() {
     on_nodes(1, |app| {
@@ -55,24 +90,7 @@ fn a_sparse_file_fits_again_and_the_lock_of_a_lost_node_stops_no_backup() {
             store.display()
         )));
         app.ctl("volume backup app_data");
-        let mut other = std::process::Command::new("unshare");
-        other
-            .args([
-                "--uts",
-                "sh",
-                "-c",
-                "echo lost >/proc/sys/kernel/hostname; exec restic --no-cache -r $0/app_data backup --stdin",
-            ])
-            .arg(&store);
-        let mut other =
-            other.env("RESTIC_PASSWORD", "sesame").stdin(Stdio::piped()).spawn().expect("restic starts");
-        let is_lock = |entry: std::fs::DirEntry| entry.file_name().len() == 64;
-        wait::until_true("it has its lock", || {
-            std::fs::read_dir(store.join("app_data/locks")).is_ok_and(|locks| locks.flatten().any(is_lock))
-        });
-        let said = programs::said(&programs::output(&mut app.command("backup verify --volume app_data")));
-        assert!(said.contains("another restic has locked") && !said.contains("start-over"), "{said}");
-        other.kill().and_then(|()| other.wait()).expect("it is our child");
+        leave_lock(&store.join("app_data"));
 
         app.sh("app_db.1", "echo row >/data/holes; truncate -s 300M /data/holes");
         // An old restic fills the volume with the hole, and then complains of each of these.

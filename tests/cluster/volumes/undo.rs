@@ -84,3 +84,24 @@ fn a_stack_that_is_removed_while_a_node_is_down_says_what_its_undo_lacks() {
         assert_eq!(undo_of(app, "stack rm --volumes --force app"), "volume undelete --stack app");
     });
 }
+
+#[test]
+fn undeleting_a_stack_leaves_a_volume_alone_that_was_only_restored_earlier() {
+    on_nodes(1, |app| {
+        let backed_up =
+            format!("{{x-backup: {{to: {}/store, secret: keys}}}}, files: {{}}", app.root().display());
+        let web = "web: {<<: *task, volumes: ['files:/data']}";
+        app.write("keys", "RESTIC_PASSWORD=sesame");
+        app.deploy(&file(&backed_up).replace("services: {", &format!("services: {{{web}, ")));
+        app.ctl("backup create --volume app_data");
+        app.ctl("backup restore --volume app_data --yes");
+        app.add_row("today");
+
+        app.ctl("service rm app_web");
+        app.laptop.wait_for_success("volume rm app_files");
+        let said = app.said("volume undelete --stack app");
+        assert!(said.contains("volume app_data stays as it is"), "{said}");
+        assert_eq!(app.rows(), "today");
+        assert!(app.ctl("volume ls --quiet").contains("app_files"));
+    });
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use agent_base::problems;
 use agent_engine::storage::Error;
 use agent_engine::storage::restic::{Backup, Repository};
 use data_gate::backups::{self, Keep};
@@ -9,6 +10,11 @@ use proto::v1::{AssignedBackup, RepositoryReport};
 
 use super::Series;
 use crate::ClusterVolumes;
+
+/// The subject of the problem that failed cleanups leave, for a volume or for one of the cluster's own repositories.
+pub(crate) fn subject(name: &str) -> String {
+    format!("retention of {name}")
+}
 
 fn keep(settings: &AssignedBackup) -> Option<Keep> {
     match (settings.keep_last, settings.keep_hours) {
@@ -57,11 +63,20 @@ pub(crate) struct Finished<'a> {
 
 impl ClusterVolumes {
     /// Deletes drafts and expired backups. That takes the repository alone, which a lost node's lock prevents for half an
-    /// hour, so a failure here does not fail the backup.
+    /// hour, so a failure here does not fail the backup, and only the second one in a row is a problem.
     pub(crate) async fn clean_up(&self, finished: Finished<'_>) {
-        if let Err(error) = Box::pin(self.expire(&finished)).await {
-            let repository = &finished.settings.repository;
-            tracing::warn!(repository, %error, "cannot delete old backups; the next backup tries again");
+        let repository = &finished.settings.repository;
+        let subject = subject(if finished.volume.is_empty() { repository } else { finished.volume });
+
+        let Err(error) = Box::pin(self.expire(&finished)).await else {
+            self.0.failed_cleanups.lock().remove(repository);
+            return problems::clear(&subject);
+        };
+
+        tracing::warn!(repository, %error, "cannot delete old backups; the next backup tries again");
+        let has_failed_before = !self.0.failed_cleanups.lock().insert(repository.clone());
+        if has_failed_before {
+            problems::set(&subject, [format!("old backups are not deleted: {error}")]);
         }
     }
 

@@ -216,7 +216,12 @@ impl Catalog {
             }
 
             let repository = place.repository();
-            let why = failures.get(&repository).map_or("they are not there", String::as_str);
+            let missing = if repository.starts_with('/') {
+                "they are not there; if that folder is a share, mount it on this node"
+            } else {
+                "they are not there"
+            };
+            let why = failures.get(&repository).map_or(missing, String::as_str);
             let warning = format!("the backups in {repository} are out of reach: {why}");
             self.lacks_latest = Some(warning.clone());
             self.warnings.push(warning);

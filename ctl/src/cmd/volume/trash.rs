@@ -5,7 +5,9 @@ use std::process::ExitCode;
 
 use compose::STACK_LABEL;
 use proto::v1::trash_entry::Origin;
-use proto::v1::{DiskVolume, EmptyTrashRequest, ListNodesRequest, ListTrashRequest, TrashEntry};
+use proto::v1::{
+    ClusterVolume, DiskVolume, EmptyTrashRequest, ListNodesRequest, ListTrashRequest, TrashEntry,
+};
 
 use super::undo::Undo;
 use super::{cluster, rename};
@@ -13,13 +15,16 @@ use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, rows::volume::TrashRow, rows::volume::trash_cause, time};
 
+/// The volumes that one command removes or replaces reach the trash within this time, by the clocks of their nodes.
+const ONE_COMMAND_MS: u64 = 5 * 60_000;
+
 /// Bring volumes back from the trash
 #[derive(Debug, clap::Args)]
 pub struct UndeleteArgs {
     /// Volume names, or keys from `ctl volume trash`; what has the name now goes to the trash, and repeating a name goes further back
     #[arg(required_unless_present = "stack")]
     volumes: Vec<String>,
-    /// Bring back all volumes of this stack
+    /// Bring back the volumes of this stack that are missing, and those that were replaced last
     #[arg(long, value_name = "STACK")]
     stack: Option<String>,
 }
@@ -123,6 +128,10 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
     }
 
     let known = cluster::known_if_any(global).await?;
+    if args.stack.is_some() {
+        leave_out_earlier_entries(&mut chosen, &args.volumes, known.as_deref().unwrap_or_default());
+    }
+
     let undo = Undo::prepare(global, known.is_some()).await;
     let mut renamings = Vec::new();
     for Found { there, entry, volume } in &chosen {
@@ -145,6 +154,36 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
         check_none_is_left(global, stack).await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// `--stack` undoes one command. The trash may also have what an earlier one replaced, of a volume that has been in use since.
+fn leave_out_earlier_entries(chosen: &mut Vec<&Found>, named: &[String], known: &[ClusterVolume]) {
+    let Some(last) = chosen.iter().copied().max_by_key(|found| found.entry.removed_at_ms) else { return };
+
+    chosen.retain(|found| {
+        let name = &found.volume.name;
+        let exists = known.iter().any(|volume| volume.name == *name && !volume.is_lost);
+        if !exists || named.iter().any(|named| found.is(named)) || is_of_one_command(&found.entry, &last.entry) {
+            return true;
+        }
+
+        output::warnings(&[format!(
+            "volume {name} stays as it is, because its entry is from an earlier command; to replace it too: ctl volume undelete {}",
+            found.entry.key
+        )]);
+        false
+    });
+}
+
+/// Whether two entries seem to have been removed or replaced together.
+fn is_of_one_command(one: &TrashEntry, other: &TrashEntry) -> bool {
+    let is_close = one.removed_at_ms.abs_diff(other.removed_at_ms) <= ONE_COMMAND_MS;
+    let origins = [one.origin(), other.origin()];
+
+    // Older agents record no origin.
+    let is_alike = origins.contains(&Origin::Unspecified)
+        || (origins[0] == Origin::Removed) == (origins[1] == Origin::Removed);
+    is_close && is_alike
 }
 
 /// Fails if a removed volume of the stack has not reached the trash yet, because its node is down.
@@ -269,6 +308,19 @@ mod tests {
         assert_eq!(chosen(&after_one_undo, "db"), Some("today"));
         assert_eq!(chosen(&after_one_undo, "tuesday"), Some("tuesday"), "a key means its entry");
         assert_eq!(chosen(&after_one_undo[1..], "db"), Some("tuesday"), "at last an undelete is undone");
+    }
+
+    #[test]
+    fn a_removal_is_not_undone_together_with_an_earlier_restore_or_removal() {
+        let at =
+            |minute: u64, origin| TrashEntry { removed_at_ms: minute * 60_000, ..entry("key", 1, origin) };
+        let removal = at(20, Origin::Removed);
+
+        assert!(is_of_one_command(&at(19, Origin::Removed), &removal));
+        assert!(is_of_one_command(&at(19, Origin::Unspecified), &removal));
+        assert!(is_of_one_command(&at(3, Origin::Replaced), &at(3, Origin::ReplacedByRestore)));
+        assert!(!is_of_one_command(&at(19, Origin::ReplacedByRestore), &removal));
+        assert!(!is_of_one_command(&at(3, Origin::Removed), &removal));
     }
 
     #[test]
