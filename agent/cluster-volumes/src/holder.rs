@@ -21,10 +21,12 @@ use crate::round::mark;
 const MAX_EMPTY_ENTRIES: usize = 100;
 /// A volume that is to get a size waits this long for its containers to stop before that is a problem.
 const CONVERSION_PATIENCE: Duration = Duration::from_secs(30);
+/// Until a volume that had no room to grow tries again.
+const GROWTH_RETRY: Duration = Duration::from_secs(10);
 const NO_LEASES: &str =
     "the keeper of this node is from before the upgrade and cannot enforce leases; drain and reboot the node";
 
-fn size_subject(volume: &str) -> String {
+pub(super) fn size_subject(volume: &str) -> String {
     format!("size of volume {volume}")
 }
 
@@ -80,9 +82,11 @@ impl ClusterVolumes {
         let stored = self.store().stored(name).ok_or_else(|| Fault::Busy(String::new()))?;
         check_has_files(&stored)?;
         self.update_mark(assigned, stored.mark).await?;
+
+        let mut next_growth = None;
         if stored.is_image {
             self.store().mount_image(name).await?;
-            self.grow_image(&stored, assigned.size_bytes).await?;
+            next_growth = self.grow_if_room(assigned, &stored).await?;
         } else if assigned.size_bytes != 0
             && assigned.r#move.is_none()
             && (assigned.is_applied || !assigned.error.is_empty())
@@ -107,7 +111,28 @@ impl ClusterVolumes {
             self.report(described.into_iter().chain([report(assigned, Kind::Held)]).collect()).await;
         }
         let next_check = self.check_empty(assigned, &stored).await;
-        Ok(self.schedule_backup(assigned, backups).into_iter().chain(next_check).min())
+        Ok(self.schedule_backup(assigned, backups).into_iter().chain(next_check).chain(next_growth).min())
+    }
+
+    /// Gives a volume its size, or returns when to try again. Its data is whole meanwhile, so its tasks must not wait for that.
+    async fn grow_if_room(&self, assigned: &Assigned, stored: &Stored) -> Result<Option<Duration>, Fault> {
+        let name = &assigned.name;
+        match self.grow_image(stored, assigned.size_bytes).await {
+            Ok(()) => {
+                problems::clear(&size_subject(name));
+                Ok(None)
+            }
+            Err(Fault::NoRoom(_)) => {
+                let has = stored.image.size().unwrap_or_default() >> 20;
+                let wanted = assigned.size_bytes >> 20;
+                let summary = format!(
+                    "volume {name} holds only {has} of its {wanted} MiB until this disk has room; free some, or see `ctl volume move`"
+                );
+                problems::set(&size_subject(name), [summary]);
+                Ok(Some(GROWTH_RETRY))
+            }
+            Err(fault) => Err(fault),
+        }
     }
 
     /// Tells the controllers if they ask and do not know; answers when to look again.

@@ -306,8 +306,6 @@ impl ClusterVolumes {
                 Some(Ok(name)) = workers.join_next() => {
                     running.remove(&name);
                     self.0.memory.lock().remove(&name);
-                    agent_base::problems::clear(&repository::damage_subject(&name));
-                    agent_base::problems::clear(&repository::retention::subject(&name));
                 }
             }
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_base::problems;
 use agent_engine::volume::{Mark, Origin, Role as MarkRole, Stored, VolumeError};
 use agent_task::volume as rules;
 use agent_task::volume::Step;
@@ -13,12 +14,20 @@ use proto::v1::{VolumeAssignment, VolumeReport};
 use tracing::{info, warn};
 
 use super::controllers::report;
+use super::repository::{self, retention};
 use super::round::Puller;
-use super::{ClusterVolumes, Fault, POLL, on_disk};
+use super::{ClusterVolumes, Fault, POLL, holder, on_disk};
 use crate::round::mark;
 
 /// Until a step that has failed is tried again.
 const RETRY: Duration = Duration::from_secs(10);
+
+/// Ends the problems that only the node with a volume's live data can have, or mend.
+fn clear_problems(name: &str) {
+    for subject in [repository::damage_subject(name), retention::subject(name), holder::size_subject(name)] {
+        problems::clear(&subject);
+    }
+}
 
 impl ClusterVolumes {
     /// Returns when the volume is no longer assigned.
@@ -26,6 +35,10 @@ impl ClusterVolumes {
         let mut puller = Puller::default();
         let mut backups = super::backup::Schedule::default();
         while let Some(assigned) = self.assignment(name) {
+            if assigned.role() != Role::Holder {
+                clear_problems(name);
+            }
+
             let outcome = match Box::pin(self.take_steps(&assigned)).await {
                 Ok(()) if assigned.role() == Role::Holder => {
                     Box::pin(self.hold(&assigned, &mut backups)).await
@@ -62,6 +75,7 @@ impl ClusterVolumes {
                 () = self.removed_here(name), if outcome.is_ok() && assigned.role() == Role::Holder => {}
             }
         }
+        clear_problems(name);
     }
 
     /// Returns when somebody has removed a volume on this node.

@@ -134,6 +134,26 @@ fn a_copy_that_does_not_fit_on_its_node_is_made_on_another() {
     });
 }
 
+#[test]
+fn a_volume_that_has_no_room_to_grow_still_runs_its_tasks() {
+    crate::app::on_sized_disks(1, 2000, |app, disks| {
+        app.deploy(&file("{driver: cluster, driver_opts: {size: 512m}}"));
+        app.add_row("monday");
+        app.ctl("volume clone app_data small --opt size=256m");
+
+        disks[0].leave(100 << 20);
+        app.ctl("volume rename --replace small app_data");
+        assert_eq!(app.rows(), "monday");
+        app.laptop.wait_for_output("status", "holds only 256 of its 512 MiB");
+
+        disks[0].leave(400 << 20);
+        wait::until_true("it has grown", || {
+            !programs::said(&programs::output(&mut app.command("status"))).contains("holds only")
+        });
+        app.sh("app_db.1", "fallocate -l 300M /data/large");
+    });
+}
+
 fn use_up_inodes(dir: &Path) {
     std::fs::create_dir(dir).expect("the disk has room");
     let mut number = 0;
