@@ -86,10 +86,15 @@ fn add_lost(report: &mut Report<'_>, volume: &Volume) {
     });
 }
 
-/// For a volume whose node is down: waiting for it loses nothing, so a failover is only shown.
+/// For a volume whose node is down: waiting for it loses nothing, so a failover or a restore is only shown.
 fn way_on(report: &Report<'_>, groups: &Groups<'_>, volume: &Volume) -> Option<String> {
     if !failover::is_lost(report.state, volume) {
         return None;
+    }
+
+    // The copies have gone to the trash already, but the restore can be repeated on another node.
+    if volume.is_being_replaced() && super::protection::backup_of(report.state, volume).is_some() {
+        return Some(format!("ctl backup restore --dry-run --volume {}", volume.name));
     }
 
     let group = groups.find(&volume.node()?, &volume.name)?;

@@ -137,7 +137,7 @@ pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<Stri
                     format!(", for {}", title(&next.name))
                 }
                 Some(next) => format!(
-                    ", for volume {0}; to take the data along, run afterwards: ctl volume rename --replace {name} {0}",
+                    ", for volume {0}; to go on with the data, give that volume `name: {name}` in the file, or let nothing write until you have run: ctl volume rename --replace {name} {0}",
                     next.name
                 ),
                 None => String::new(),

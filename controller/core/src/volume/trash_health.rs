@@ -12,7 +12,7 @@ pub(crate) fn check(report: &mut Report<'_>) {
             let volume = &eviction.volume;
             let finding = Finding {
                 summary: format!(
-                    "volume {volume} was deleted from the trash of node {node} early, because its disk was full; only a backup brings it back"
+                    "removed or replaced data of volume {volume} was deleted from the trash of node {node} early, because its disk was full; at most a backup has it now"
                 ),
                 command: format!("ctl system df --node {node}"),
                 stack: eviction.stack.clone(),

@@ -66,6 +66,16 @@ pub(crate) fn together(volumes: &[Vec<Snapshot>]) -> Vec<Snapshot> {
     volumes.iter().map(at_that_instant).collect::<Option<_>>().unwrap_or(newest)
 }
 
+/// A warning if [`together`] has passed over a volume's newest backup.
+pub(crate) fn passed_over(volume: &str, candidates: &[Snapshot], chosen: &Snapshot) -> Option<String> {
+    let newest = candidates.last().filter(|newest| newest.name != chosen.name)?;
+    Some(format!(
+        "volume {volume} has a newer backup, of {}, but not all other volumes do; for that one alone: ctl backup restore {volume}@{}",
+        time(newest.created_at_ms),
+        newest.name
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -90,6 +100,13 @@ mod tests {
         assert_eq!(candidates(all.clone(), Some(&first), "", 0).unwrap(), all[..1]);
         let restored = Snapshot { is_restored: true, ..backup(2, 20) };
         assert_eq!(candidates(vec![backup(1, 10), restored.clone()], None, "", 0).unwrap(), [restored]);
+    }
+
+    #[test]
+    fn a_newer_backup_that_is_passed_over_is_named() {
+        let all = [backup(1, 10), backup(1, 20)];
+        assert!(passed_over("db", &all, &all[0]).unwrap().ends_with("ctl backup restore db@b20"));
+        assert_eq!(passed_over("db", &all, &all[1]), None);
     }
 
     #[test]

@@ -64,6 +64,8 @@ pub(super) async fn restore(
             Some(catalog) => catalog.origin(&origins[index].volume, &backup),
             None => origins[index].clone(),
         };
+        warnings.extend(choose::passed_over(&origin.volume, &candidates[index], &backup));
+
         backups.push(v1::VolumeBackup { volume: origin.volume.clone(), backup: Some(backup) });
         if !request.dry_run {
             staged.push(restore::stage(context, &state, node, origin).await?);
