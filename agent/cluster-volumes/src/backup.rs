@@ -37,7 +37,9 @@ struct Part {
     new: NewBackup,
     /// The hook `before` has been started, so `after` is owed.
     has_begun: bool,
-    /// For a directory volume: files that have changed since this time are read again.
+    /// It is read from a snapshot. Otherwise its live files are read, the second time while its containers are frozen.
+    has_snapshot: bool,
+    /// Without a snapshot: files that have changed since this time are read again.
     drafted_at_ms: u64,
     /// The ID of the finished backup.
     id: String,
@@ -49,8 +51,29 @@ impl Part {
         self.stored.image.root().join("backup")
     }
 
+    /// The directory in which its live files are `data`.
+    fn live_parent(&self) -> PathBuf {
+        if self.stored.is_image { self.stored.image.root() } else { self.stored.dir.clone() }
+    }
+
+    async fn take_snapshot(&self) -> Result<(), Error> {
+        self.stored.image.snapshot_to(&self.snapshot_parent().join("data")).await
+    }
+
     async fn delete_snapshot(&self) -> Result<(), Error> {
         self.stored.image.delete_subvolumes(&[self.snapshot_parent().join("data")]).await
+    }
+
+    /// Clears the place for the snapshot. In an image that may have no room for one, it also tries to take one.
+    async fn prepare_snapshot(&self) -> Result<(), Error> {
+        self.stored.image.create_dir(&self.snapshot_parent()).await?;
+        self.delete_snapshot().await?;
+
+        if self.stored.image.is_nearly_full() {
+            self.take_snapshot().await?;
+            self.delete_snapshot().await?;
+        }
+        Ok(())
     }
 }
 
@@ -151,6 +174,7 @@ impl ClusterVolumes {
             earlier,
             new,
             has_begun: false,
+            has_snapshot: false,
             drafted_at_ms: 0,
             id: String::new(),
         })
@@ -209,11 +233,11 @@ impl ClusterVolumes {
 
         match parts {
             // One snapshot is of one instant by itself.
-            [only] if only.stored.is_image && coordinator.is_none() => self.capture(only).await?,
+            [only] if only.has_snapshot && coordinator.is_none() => self.capture(only).await?,
             _ => self.capture_frozen(parts, coordinator, limit).await?,
         }
 
-        for part in parts.iter_mut().filter(|part| part.stored.is_image) {
+        for part in parts.iter_mut().filter(|part| part.has_snapshot) {
             let saved =
                 part.repository.back_up(&part.snapshot_parent(), &part.new).await.map_err(Fault::from);
             if let Err(fault) = &saved
@@ -257,23 +281,36 @@ impl ClusterVolumes {
     /// All that can be done while the containers run.
     async fn prepare(&self, part: &mut Part) -> Result<(), Fault> {
         if part.stored.is_image {
-            let parent = part.snapshot_parent();
-            std::fs::create_dir_all(&parent).map_err(Error::host("create", &parent))?;
-            return Ok(part.delete_snapshot().await?);
+            match part.prepare_snapshot().await {
+                Ok(()) => {
+                    part.has_snapshot = true;
+                    return Ok(());
+                }
+                // Its containers have filled even the reserve. The files can still be read where they are.
+                Err(error) if error.is_full() => {}
+                Err(error) => return Err(error.into()),
+            }
         }
+
         part.drafted_at_ms = self.directory(part.stored.data.clone()).clock_ms().await?;
         let draft = NewBackup { is_draft: true, ..part.new.clone() };
-        part.new.parent = Some(part.repository.back_up(&part.stored.dir, &draft).await?);
+        part.new.parent = Some(part.repository.back_up(&part.live_parent(), &draft).await?);
         Ok(())
     }
 
-    /// Fixes the state that is backed up: of an image by a snapshot, of a directory by reading what has changed.
+    /// Fixes the state that is backed up: by a snapshot, or else by reading what has changed.
     async fn capture(&self, part: &mut Part) -> Result<(), Fault> {
-        if part.stored.is_image {
-            return Ok(part.stored.image.snapshot_to(&part.snapshot_parent().join("data")).await?);
+        if part.has_snapshot {
+            return Ok(part.take_snapshot().await?);
         }
-        self.directory(part.stored.data.clone()).touch_changed_since(part.drafted_at_ms).await?;
-        part.id = part.repository.back_up(&part.stored.dir, &part.new).await?;
+
+        match self.directory(part.stored.data.clone()).touch_changed_since(part.drafted_at_ms).await {
+            Ok(()) => {}
+            // Without room to mark the files that have changed, all are read again.
+            Err(error) if error.is_full() => part.new.parent = None,
+            Err(error) => return Err(error.into()),
+        }
+        part.id = part.repository.back_up(&part.live_parent(), &part.new).await?;
         Ok(())
     }
 }

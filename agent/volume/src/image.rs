@@ -88,6 +88,11 @@ impl Image {
         Some(space.f_blocks.saturating_sub(space.f_bavail) * space.f_frsize)
     }
 
+    /// Whether so little of it is free that a snapshot may not fit.
+    pub fn is_nearly_full(&self) -> bool {
+        rustix::fs::statvfs(self.root()).is_ok_and(|space| space.f_bavail * space.f_frsize < RESERVE / 2)
+    }
+
     fn is_mounted(&self) -> bool {
         let device = |path: &Path| fs::symlink_metadata(path).ok().map(|found| found.dev());
         device(&self.root()).is_some_and(|mounted| Some(mounted) != device(&self.dir))
@@ -213,6 +218,18 @@ impl Image {
 
     async fn resize(&self, size: &str) -> Result<(), Error> {
         BTRFS.command()?.args(["filesystem", "resize", size]).arg(self.root()).output().await.map(drop)
+    }
+
+    /// Creates a directory beside the live data unless it exists, also when the volume is full.
+    pub async fn create_dir(&self, path: &Path) -> Result<(), Error> {
+        let create = || fs::create_dir_all(path).map_err(Error::host("create", path));
+        match create() {
+            Err(error) if error.is_full() => {
+                self.use_reserve().await?;
+                create()
+            }
+            outcome => outcome,
+        }
     }
 
     /// Lets a full file system use its reserve.

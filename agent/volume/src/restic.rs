@@ -358,7 +358,14 @@ impl Repository {
 
     /// Reads and checks all its data.
     pub async fn verify(&self) -> Result<(), Error> {
-        self.run(self.restic()?.args(["check", "--quiet", "--read-data"]), &[]).await.map(drop)
+        let check = ["check", "--quiet", "--read-data"];
+        match self.run(self.restic()?.args(check), &[]).await {
+            // A full store has no room for a lock, and so nothing else can start to write to it either.
+            Err(error) if error.is_full() => {
+                self.run(self.restic()?.args(check).args(["--no-lock", "--no-cache"]), &[]).await.map(drop)
+            }
+            outcome => outcome.map(drop),
+        }
     }
 
     /// Restores a backup as the directory `data` in `parent`. An empty `id` means the latest.

@@ -255,6 +255,10 @@ fn a_full_store_and_a_damaged_repository_are_findings_whose_advice_works() {
         disk.fill(1 << 20);
         app.refused("backup create --stack app", "no space left");
         assert!(status(app).contains("backup failed"), "{}", status(app));
+
+        // Without room even for restic's lock, intact backups still pass their check.
+        disk.fill(0);
+        app.ctl("backup verify --volume app_data");
         disk.free();
 
         let repository = store.join("app_data");

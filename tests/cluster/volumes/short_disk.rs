@@ -8,7 +8,7 @@ use itest::host::Lan;
 use itest::{programs, stand_ins, wait};
 
 use super::backups::file;
-use super::{App, TIMEOUT};
+use super::{App, TIMEOUT, on_nodes};
 
 /// About 260 MiB of it can be filled.
 const DISK_MIB: u64 = 300;
@@ -65,6 +65,52 @@ fn a_restore_import_or_clone_that_would_fill_the_disk_leaves_the_service_and_its
         disk.leave(100 << 20);
         app.ctl("volume restore app_data");
         assert_eq!(app.rows(), "monday");
+    });
+}
+
+#[test]
+fn the_manuals_way_to_restore_without_room_for_both_states_loses_no_write() {
+    on_small_disk(1, |app, disk| {
+        app.write("keys", "RESTIC_PASSWORD=open-sesame");
+        app.deploy(&file("{}"));
+        app.add_row("monday");
+        app.sh("app_db.1", "yes | head -c 60m >/data/table; sync");
+        app.ctl(&format!("backup enable {}/store --secret-file keys --at 03:00", app.root().display()));
+        let monday = app.laptop.wait_for_success("volume backup app_data");
+        app.add_row("tuesday");
+        disk.leave(40 << 20);
+        app.refused(&format!("backup restore --yes {}", monday.trim()), "no room");
+
+        app.ctl("stack rm app");
+        let tuesday = app.ctl("volume backup app_data");
+        app.ctl("volume rm --now app_data");
+        app.laptop.wait_for_success(&format!("backup restore --yes {}", monday.trim()));
+        app.deploy(&file("{}"));
+        assert_eq!(app.rows(), "monday");
+
+        disk.free();
+        app.ctl(&format!("backup restore --yes {}", tuesday.trim()));
+        assert_eq!(app.rows(), "monday tuesday");
+    });
+}
+
+#[test]
+fn a_volume_that_is_full_to_the_last_inode_is_backed_up() {
+    on_nodes(1, |app| {
+        app.write("keys", "RESTIC_PASSWORD=open-sesame");
+        app.deploy(&file("{driver: cluster, driver_opts: {size: 256m}}"));
+        app.add_row("monday");
+        app.ctl(&format!("backup enable {}/store --secret-file keys --at 03:00", app.root().display()));
+
+        for round in 1..=3 {
+            let fill = format!(
+                "cd /data; cat /dev/zero >large{round}; sync; while mkdir {round}-$((n += 1)); do :; done"
+            );
+            app.sh("app_db.1", &format!("({fill}) 2>/dev/null || true"));
+            app.laptop.wait_for_success("backup create --stack app");
+        }
+        app.ctl("backup restore --yes --volume app_data --as beside");
+        assert_eq!(app.on_volume("n0", "beside", "cat rows; ls large2"), "monday\nlarge2\n");
     });
 }
 
