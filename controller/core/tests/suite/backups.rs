@@ -177,6 +177,10 @@ fn the_backups_of_an_older_release_are_remembered_until_a_user_starts_over() {
     protect(&mut cluster, ProtectionChange::LearnBackups);
     assert_eq!([expected(&cluster, "n1", "db"), expected(&cluster, "n1", "_cluster")], [None; 2]);
     assert_eq!(repositories_of(&cluster, id), ["/nas/db"]);
+
+    // Even now, a node without the share creates no repository on its own disk.
+    let neighbours = repositories::neighbours(&cluster.state, "/nas/db", &cluster.node("n1").id);
+    assert_eq!(neighbours, [("/nas/_cluster".to_owned(), "")]);
 }
 
 #[test]

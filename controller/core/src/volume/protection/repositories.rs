@@ -70,7 +70,20 @@ pub fn neighbours<'a>(state: &'a State, location: &str, node: &NodeId) -> Vec<(S
             break;
         }
     }
+
+    // Starting over has created this one, but a node may get its assignment before that is recorded.
+    if found.is_empty() && own_name != STATE_REPOSITORY && is_common_folder(state, destination) {
+        found.push((format!("{destination}/{STATE_REPOSITORY}"), ""));
+    }
     found
+}
+
+/// Whether a destination is the folder of the cluster's backups, and more than one node has to mount it.
+#[must_use]
+pub fn is_common_folder(state: &State, destination: &str) -> bool {
+    cluster_destination(state) == Some(destination)
+        && destination.starts_with('/')
+        && state.nodes().count() > 1
 }
 
 fn destination_mut<'a>(state: &'a mut State, destination: &str) -> &'a mut Destination {

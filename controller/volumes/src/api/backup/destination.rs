@@ -4,6 +4,7 @@ use controller_api::error::ApiError;
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_core::command::protection::ProtectionChange;
+use controller_core::volume::protection::repositories;
 use controller_core::{Command, Node, NodeId, State};
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1;
@@ -98,8 +99,7 @@ async fn check_still_shared(
     destination: &str,
 ) -> Result<Option<(NodeId, v1::RepositoryReport)>, ApiError> {
     let Some(policy) = &state.protection().policy else { return Ok(None) };
-    let is_clusters_folder = policy.backup.destination() == destination && destination.starts_with('/');
-    if !is_clusters_folder || state.nodes().count() < 2 {
+    if !repositories::is_common_folder(state, destination) {
         return Ok(None);
     }
 
