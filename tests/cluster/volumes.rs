@@ -10,6 +10,7 @@ mod identity;
 mod mounts;
 mod moves;
 mod owners;
+mod passwords;
 mod plugins;
 mod recovery;
 mod repositories;

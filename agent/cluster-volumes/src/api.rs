@@ -269,7 +269,7 @@ impl VolumeData for ClusterVolumes {
 
     async fn list_backups(&self, request: Request<v1::ListBackupsRequest>) -> Reply<v1::ListBackupsResponse> {
         let backups = Box::pin(self.list_all_backups(&request.get_ref().volume)).await?;
-        Ok(Response::new(v1::ListBackupsResponse { backups }))
+        Ok(Response::new(v1::ListBackupsResponse { backups, warnings: Vec::new() }))
     }
 
     async fn verify_backups(

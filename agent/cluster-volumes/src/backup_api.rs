@@ -106,8 +106,12 @@ impl ClusterVolumes {
         let settings = request.repository.unwrap_or_default();
         let mut old = self.repository_of(&settings)?;
         let new = self.repository_of(&v1::AssignedBackup { secret: request.new_secret, ..settings })?;
-        if !old.find().await? {
-            return Ok(false);
+        match old.find().await {
+            Ok(true) => {}
+            Ok(false) => return Ok(false),
+            // It has missed an earlier change, and this one leads back to its password.
+            Err(_) if old.opens_only_with(&new).await => return Ok(true),
+            Err(error) => return Err(error.into()),
         }
 
         if request.remove_old {

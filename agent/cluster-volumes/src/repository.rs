@@ -38,6 +38,8 @@ pub(crate) fn shown(backup: &Backup) -> Snapshot {
         is_of_set: backup.instant_ms().is_some(),
         size_bytes: backup.summary.size_bytes,
         order_ms: backup.order_ms(),
+        // Only the controllers know that.
+        is_of_replaced_data: false,
     }
 }
 
@@ -283,8 +285,8 @@ impl ClusterVolumes {
         }
         for repository in repositories {
             let Err(fault) = repository.verify().await.map_err(Fault::from) else { continue };
-            // A store that is locked or out of reach has not been checked at all.
-            if !matches!(fault, Fault::Storage(Error::Tool { .. })) {
+            // With a store that is locked or out of reach, or a full disk, nothing has been checked.
+            if !matches!(&fault, Fault::Storage(error @ Error::Tool { .. }) if !error.is_full()) {
                 return Err(fault);
             }
 

@@ -94,7 +94,7 @@ pub struct BackupRow {
     created_at: String,
     /// The size of its files. restic records that since version 0.17.
     pub size_bytes: Option<u64>,
-    /// Whether the volume that has the name now made it, or an earlier one of that name.
+    /// Whether the volume that has the name now made it, or another one that had that name.
     pub made_by: Option<&'static str>,
     /// Backups that were made at one instant have the same time.
     #[serde(skip)]
@@ -133,6 +133,8 @@ impl BackupRow {
         // A volume's ID is the time of its creation.
         let made_by = if backup.volume_id == 0 {
             None
+        } else if backup.is_of_replaced_data {
+            Some("a replaced volume")
         } else if current.is_some_and(|volume| volume.created_at_ms == backup.volume_id) {
             Some("this volume")
         } else {

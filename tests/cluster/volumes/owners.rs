@@ -8,7 +8,7 @@ fn with_backups(app: &App<'_>, keys: &str, keep: &str) -> String {
 }
 
 #[track_caller]
-fn deploy_says(app: &App<'_>, stack: &str, file: &str, expected: &str) {
+pub(super) fn deploy_says(app: &App<'_>, stack: &str, file: &str, expected: &str) {
     app.write("compose.yaml", format!("{TASK}{file}"));
     let said = app.said(&format!("deploy --yes -p {stack}"));
     assert!(said.contains(expected), "{said}");

@@ -212,6 +212,12 @@ impl Repository {
         self.probe(&["init"]).await?.map(drop).map_err(|said| self.failure(&said))
     }
 
+    /// Whether it refuses its own password, and takes that of `new`.
+    pub async fn opens_only_with(&self, new: &Self) -> bool {
+        matches!(self.look_at(&self.location).await, Ok(Sighting::Locked))
+            && matches!(new.look_at(&self.location).await, Ok(Sighting::Opened(_)))
+    }
+
     /// Lets the password of `new` open it too.
     ///
     /// # Errors

@@ -81,7 +81,7 @@ impl Backups for Context {
         let origin = request.into_inner();
         let catalog = Catalog::read(self, &state, node::near(&state, &origin.volume)?, &origin).await?;
         catalog.check_not_vanished()?;
-        Ok(Response::new(v1::ListBackupsResponse { backups: catalog.backups }))
+        Ok(Response::new(v1::ListBackupsResponse { backups: catalog.backups, warnings: catalog.warnings }))
     }
 
     async fn start_backups_over(
@@ -100,7 +100,7 @@ impl Backups for Context {
         &self,
         _: Request<v1::ListStateBackupsRequest>,
     ) -> Reply<v1::ListBackupsResponse> {
-        Ok(Response::new(v1::ListBackupsResponse { backups: state::list(self).await? }))
+        Ok(Response::new(v1::ListBackupsResponse { backups: state::list(self).await?, warnings: Vec::new() }))
     }
 
     async fn verify_state_backups(

@@ -222,7 +222,11 @@ impl Catalog {
                 "they are not there"
             };
             let why = failures.get(&repository).map_or(missing, String::as_str);
-            let warning = format!("the backups in {repository} are out of reach: {why}");
+            let mut warning = format!("the backups in {repository} are out of reach: {why}");
+            if failures.contains_key(&repository) {
+                let destination = &place.destination;
+                warning = format!("{warning}; to use other keys, add --from {destination} --secret NAME");
+            }
             self.lacks_latest = Some(warning.clone());
             self.warnings.push(warning);
         }
@@ -231,6 +235,12 @@ impl Catalog {
     /// Counts the backups that the volume `id` has inherited by a rename as its own. The latest of them is of its data
     /// since that rename, so it comes after what the volume had before.
     fn claim(&mut self, id: u64, places: &[BackupPlace]) {
+        if let Some(replaced_at) = places.iter().filter_map(|place| place.inherited_at).max() {
+            for backup in self.backups.iter_mut().filter(|backup| backup.volume_id == id) {
+                backup.is_of_replaced_data = backup.created_at_ms < replaced_at.0;
+            }
+        }
+
         for place in places.iter().filter(|place| place.volume_id != id) {
             let positions: Vec<usize> =
                 (0..self.backups.len()).filter(|at| self.is_in(&self.backups[*at], place)).collect();
@@ -387,5 +397,8 @@ mod tests {
         let mut catalog = catalog(&[(&inherited, 10), (&replaced, 20)]);
         catalog.claim(2, &[replaced, inherited]);
         assert_eq!(chosen(&catalog, "", 0).unwrap(), "/b/old@b10");
+
+        let replaced = catalog.backups.iter().filter(|backup| backup.is_of_replaced_data);
+        assert_eq!(Vec::from_iter(replaced.map(|backup| &backup.name)), ["b20"]);
     }
 }

@@ -127,5 +127,7 @@ pub(super) async fn of_volume(
     } else {
         client.list_volume_backups(ListVolumeBackupsRequest { volume: name.to_owned() }).await?
     };
+
+    output::warnings(&listed.get_ref().warnings);
     Ok(listed.get_ref().backups.iter().map(|backup| BackupRow::of_volume(name, current, backup)).collect())
 }

@@ -151,6 +151,7 @@ pub(super) async fn change_password(global: &Global, args: PasswordArgs) -> Resu
     for repository in &changed.repositories {
         output::line(repository);
     }
+    output::warnings(&changed.left_out);
     output::note(&match changed.secret.as_str() {
         "" => "put the new password into your copy of the secret file; earlier backups of the state need the old one too".to_owned(),
         secret => format!("secret {secret} has the new password; put it into its file before the next deploy"),

@@ -188,6 +188,7 @@ async fn volume_backups(
                 for backup in &listed.get_ref().backups {
                     rows.push(BackupRow::of_volume(&volume.name, Some(volume), backup));
                 }
+                failures.extend(listed.into_inner().warnings);
             }
             Err(status) if volumes.len() == 1 => return Err(status),
             Err(status) => {

@@ -27,6 +27,12 @@ pub fn of_removed<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &
         .flat_map(|(_, backups)| &backups.places)
 }
 
+/// The places of all removed volumes that are remembered.
+pub fn of_all_removed(state: &State) -> impl Iterator<Item = &BackupPlace> {
+    let all = state.protection.volume_backups.iter();
+    all.filter(|(id, backups)| !exists(state, **id, backups)).flat_map(|(_, backups)| &backups.places)
+}
+
 /// By repository, the volume IDs in it whose backups belong to a volume that has another name by now.
 #[must_use]
 pub fn renamed(state: &State) -> BTreeMap<String, BTreeSet<u64>> {

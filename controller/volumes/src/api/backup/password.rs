@@ -1,7 +1,7 @@
 //! Changes the password of all repositories that share a secret. Each gets the new key before the secret changes, and loses
 //! the old one after that, so every backup opens at every moment.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::mount::backup::Keys;
 use controller_api::error::ApiError;
@@ -43,6 +43,21 @@ pub(super) async fn change(
             changed.push((location, node));
         }
     }
+
+    // A removed volume may come back from the trash, and a new one of its name writes to the same repository. But its
+    // backups may also have been given up long ago, so they do not stop the change.
+    let mut response = v1::ChangeBackupPasswordResponse { secret: name.to_owned(), ..Default::default() };
+    for (location, node) in repositories_of_removed(&state, name)? {
+        if changed.iter().any(|(done, _)| *done == location) {
+            continue;
+        }
+        match call(&location, node, false).await {
+            Ok(answer) if answer.get_ref().exists => changed.push((location, node)),
+            Ok(_) => {}
+            Err(error) => response.left_out.push(format!("{location} keeps its password: {error}")),
+        }
+    }
+
     context.store.propose_as(caller, command).await.map_err(ApiError::from)?;
     if let Some(last) = state.protection().last_backup.as_ref().filter(|_| name.is_empty()) {
         let saved = cluster::save_state(context, context.store.state(), last).await;
@@ -50,7 +65,7 @@ pub(super) async fn change(
             refused(format!("keep the old password until `ctl backup create` has succeeded: {error}"))
         })?;
     }
-    let mut response = v1::ChangeBackupPasswordResponse { secret: name.to_owned(), ..Default::default() };
+
     for (location, node) in changed {
         let failure = call(&location, node, true).await.err();
         response
@@ -145,5 +160,26 @@ fn repositories<'a>(state: &'a State, secret: &str) -> Result<Vec<(String, &'a N
 
     let mut seen = BTreeSet::new();
     all.retain(|(location, _)| seen.insert(location.clone()));
+    Ok(all)
+}
+
+/// Those of removed volumes, each with the node that last wrote to it if that is up.
+fn repositories_of_removed<'a>(
+    state: &'a State,
+    secret: &str,
+) -> Result<BTreeMap<String, &'a Node>, ApiError> {
+    let of_cluster = state.protection().policy.as_ref().map(|policy| policy.backup.destination());
+
+    let mut all = BTreeMap::new();
+    for place in places::of_all_removed(state).filter(|place| place.secret == secret) {
+        if secret.is_empty() && of_cluster != Some(&place.destination) {
+            continue;
+        }
+        let node = match state.node(&place.node) {
+            Some(node) if node.is_ready() => node,
+            _ => node::any(state)?,
+        };
+        all.insert(place.repository(), node);
+    }
     Ok(all)
 }

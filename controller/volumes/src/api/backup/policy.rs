@@ -11,14 +11,14 @@ use controller_base::clock::clock;
 use controller_ca::backup::MIN_PASSPHRASE_CHARS;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::protection::BackupPolicy;
-use controller_core::volume::protection;
+use controller_core::volume::protection::{self, places};
 use controller_core::{Command, NodeId, Schedule, State};
 use proto::v1;
 use tonic::Status;
 
 use crate::Context;
 use crate::protection::schedule::{DAY, due};
-use crate::protection::{STATE_REPOSITORY, for_nodes, known, node, seal};
+use crate::protection::{STATE_REPOSITORY, cluster_keys, for_nodes, known, node, seal};
 
 const MAX_SECRET_BYTES: usize = 16 << 10;
 
@@ -111,16 +111,22 @@ pub(super) async fn set(
         let at = (!wanted.at.is_empty()).then(|| schedule(&wanted.at, wanted.time_zone, &backup));
         let at = at.transpose().map_err(Status::invalid_argument)?;
 
-        if let Some(old) = &context.store.state().protection().policy
+        let secret = request.secret.unwrap_or_default().data;
+        let keys = keys(&secret)?;
+
+        let state = context.store.state();
+        let old = state.protection().policy.as_ref();
+        if let Some(old) = old
             && old.backup.destination() == backup.destination()
         {
             // With another spelling, such as a slash at the end, it would count as a new destination.
             backup.to.clone_from(&old.backup.to);
-            warnings = side_effects(old, &backup, at.as_ref());
+        } else if cluster_keys(&context.ca, &state).as_ref() != Some(&keys) {
+            warnings.extend(left_behind(&state, &backup));
         }
+        warnings.extend(old.and_then(|old| lost_time_of_day(old, at.as_ref())));
 
-        let secret = request.secret.unwrap_or_default().data;
-        opened = check_destination(context, &backup, &keys(&secret)?, &mut warnings).await?;
+        opened = check_destination(context, &backup, &keys, &mut warnings).await?;
         let secret = seal(&context.ca, &secret).map_err(ApiError::from)?;
         policy = Some(BackupPolicy { backup, at, secret, since: clock(), keep_all_until: None });
     }
@@ -133,17 +139,24 @@ pub(super) async fn set(
 }
 
 /// New settings replace all old ones, so whoever changes one may lose another.
-fn side_effects(old: &BackupPolicy, backup: &Backup, at: Option<&Schedule>) -> Vec<String> {
-    let mut warnings = Vec::new();
-    if at.is_none()
-        && let Some(time) = old.at.as_ref().and_then(time_of_day)
-    {
-        warnings.push(format!("backups are no longer made at {time}; to keep that, add --at {time}"));
+fn lost_time_of_day(old: &BackupPolicy, at: Option<&Schedule>) -> Option<String> {
+    if at.is_some() {
+        return None;
     }
-    if backup.keeps_less_than(Some(&old.backup)) {
-        warnings.push(
-            "backups beyond the new --keep are deleted after a day, unless you raise it again".to_owned(),
-        );
+    let time = time_of_day(old.at.as_ref()?)?;
+    Some(format!("backups are no longer made at {time}; to keep that, add --at {time}"))
+}
+
+/// One warning for each former destination of the cluster's backups, when the cluster may not have its keys any more.
+fn left_behind(state: &State, backup: &Backup) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (destination, known) in &state.protection().destinations {
+        if destination != backup.destination() && known.repositories.contains_key(STATE_REPOSITORY) {
+            warnings.push(format!(
+                "the earlier backups stay in {destination}, and open only with the secret file that they were made \
+                 with; keep that file"
+            ));
+        }
     }
     warnings
 }
@@ -166,6 +179,13 @@ async fn check_destination(
 
     let opened =
         super::destination::open_on_all_nodes(context, &state, first, &backup.to, &repository).await?;
+
+    let old = state.protection().policy.as_ref().map(|old| &old.backup);
+    if backup.keeps_less_than(old) && (!opened.backups.is_empty() || has_volume_backups(&state, backup)) {
+        warnings.push(
+            "backups beyond the new --keep are deleted after a day, unless you raise it again".to_owned(),
+        );
+    }
     if opened.is_beside_volumes {
         warnings.push(format!(
             "{} is on the same disk as the volumes of node {}, and would be lost with them; if you meant a share, \
@@ -174,4 +194,9 @@ async fn check_destination(
         ));
     }
     Ok(opened.report.map(|report| (first.id, report)))
+}
+
+fn has_volume_backups(state: &State, backup: &Backup) -> bool {
+    let mut all = state.volumes().flat_map(|volume| places::of_volume(state, volume.id));
+    all.any(|place| place.destination == backup.destination())
 }
