@@ -81,6 +81,31 @@ impl ClusterVolumes {
         stored: &Stored,
         data: &Path,
     ) -> Result<(), Fault> {
+        match Box::pin(self.write_origin(origin, secret, stored, data)).await {
+            Err(Fault::Storage(error)) if error.is_full() && stored.image.size().is_some() => {}
+            written => return written,
+        }
+
+        // The data of a volume that was full takes more room when it is written anew.
+        stored.image.use_reserve().await?;
+        self.empty_new_image(stored).await?;
+        Box::pin(self.write_origin(origin, secret, stored, data)).await
+    }
+
+    /// Deletes what a failed attempt has written to the image of a new volume.
+    async fn empty_new_image(&self, stored: &Stored) -> Result<(), Fault> {
+        self.store().delete_live_data(stored, self.unfinished(&stored.config.name)?).await?;
+        stored.image.reclaim().await?;
+        Ok(stored.image.create_live().await?)
+    }
+
+    async fn write_origin(
+        &self,
+        origin: &VolumeOrigin,
+        secret: Option<&FileValue>,
+        stored: &Stored,
+        data: &Path,
+    ) -> Result<(), Fault> {
         if !origin.is_backup {
             let (assigned, source) = self.held(&origin.volume).await?;
             return self.using(&assigned, self.clone_into(&source, &origin.snapshot, stored, data)).await;
@@ -104,17 +129,16 @@ impl ClusterVolumes {
         }
 
         // This restic writes holes as zeros. The host's disk may have room for those, and rsync makes holes of them again.
-        self.store().delete_live_data(stored, self.unfinished(&stored.config.name)?).await?;
-        stored.image.reclaim().await?;
-        stored.image.create_live().await?;
+        self.empty_new_image(stored).await?;
 
         let unpacked = stored.dir.join("unpacked");
         let needs = self.needs_of_backup(&repository, origin).await;
         let restore = async { Ok(repository.restore(&origin.snapshot, &unpacked).await?) };
         self.write_to_disk(stored, needs, restore).await?;
 
-        rsync::copy(&self.directory(unpacked.join("data")), data).await?;
-        Ok(tokio::fs::remove_dir_all(&unpacked).await.map_err(Error::host("delete", &unpacked))?)
+        let copied = rsync::copy(&self.directory(unpacked.join("data")), data).await;
+        let deleted = tokio::fs::remove_dir_all(&unpacked).await.map_err(Error::host("delete", &unpacked));
+        Ok(copied.and(deleted)?)
     }
 
     /// Copies a snapshot of a volume into `data`, the directory of `target`; without one, the volume as it is at one instant.

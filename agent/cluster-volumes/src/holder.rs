@@ -275,9 +275,10 @@ fn is_empty(directory: PathBuf) -> std::io::Result<bool> {
 
 pub(crate) fn too_small(fault: Fault, size: u64) -> Fault {
     match fault {
-        Fault::Storage(error) if error.is_full() && size != 0 => {
-            Fault::refused(format!("its data does not fit into {} MiB; choose a larger size", size >> 20))
-        }
+        Fault::Storage(error) if error.is_full() && size != 0 => Fault::refused(format!(
+            "its data does not fit into {} MiB; choose a larger size, for example with `ctl volume resize`",
+            size >> 20
+        )),
         other => other,
     }
 }

@@ -92,7 +92,7 @@ pub enum Fault {
     #[error(transparent)]
     NoRoom(#[from] Box<NoRoom>),
     /// The node's disk cannot hold both a volume and the data that is to replace it.
-    #[error("{0}. Or restore it on a node that has room, with --node")]
+    #[error("{0}. Or first move the volume to a node that has room, with `ctl volume move`")]
     NoRoomForBoth(Box<NoRoom>),
     /// The gate has not permitted an act on the volume of this name.
     #[error(
@@ -386,7 +386,7 @@ impl ClusterVolumes {
         tokio::select! {
             biased;
             ((), index, _) = futures::future::select_all(changes) => {
-                Err(Fault::interrupted(format!("volume {} has changed its node", all[index].name)))
+                Err(Fault::interrupted(format!("volume {} was moved, replaced or removed meanwhile", all[index].name)))
             }
             done = locked => done,
         }

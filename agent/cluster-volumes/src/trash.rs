@@ -112,6 +112,8 @@ impl ClusterVolumes {
             is_unused: entry.is_unused,
             may_be_chosen: awaits_controllers || self.is_replacement(entry.key()),
             is_unrecorded: is_unrecorded(entry),
+            was_replaced_on_full_disk: entry.was_replaced_on_full_disk
+                && entry.stored.mark.is_none_or(|mark| mark.role != volume::Role::Copy),
         }
     }
 

@@ -233,7 +233,7 @@ impl Image {
     }
 
     /// Lets a full file system use its reserve.
-    async fn use_reserve(&self) -> Result<(), Error> {
+    pub async fn use_reserve(&self) -> Result<(), Error> {
         tracing::warn!(image = %self.file().display(), "a volume is full, and uses its reserve");
         self.resize("max").await
     }

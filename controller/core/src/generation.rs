@@ -33,7 +33,8 @@ pub const GIT: u32 = 17;
 /// The first generation that remembers backup repositories, completed jobs, and what was done to data.
 pub const LASTING_RECORDS: u32 = 18;
 
-/// The first generation in which only the leader ends a pause of retention, after a day that it has counted.
+/// The first generation in which only the leader ends a pause of retention, after a day that it has counted. It also
+/// remembers the former name of a renamed volume.
 pub const COUNTED_PAUSES: u32 = 19;
 
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it

@@ -79,6 +79,7 @@ pub fn shown(state: &State, groups: &Groups<'_>, volume: &Volume, now: Timestamp
         problems: problems(state, groups, volume, now),
         is_plain: !volume.is_cluster_wide(),
         owner: owner::stack_of(volume).to_owned(),
+        renamed_from: volume.ownership.renamed_from.clone(),
         options: options.pairs().into_iter().collect(),
         home: home(state, groups, volume),
         is_lost: cluster::is_gone(state, volume),

@@ -23,6 +23,8 @@ pub struct TrashEntry {
     pub may_be_chosen: bool,
     /// Nobody removed this data: it was found without a record. Only a user deletes it.
     pub is_unrecorded: bool,
+    /// The data was replaced while the disk was full already. That command has promised an undo, and took no room here.
+    pub was_replaced_on_full_disk: bool,
 }
 
 /// Permits deleting an entry that has had its day.
@@ -48,7 +50,8 @@ pub struct Disk {
 pub fn evict(entry: TrashEntry, disk: Disk) -> Option<Permit> {
     let is_last_resort = disk.is_full && disk.has_given_up_caches && !disk.has_own_work;
     let is_awaited = entry.is_unused && entry.kept < FETCHED_PERIOD;
-    let must_stay = entry.may_be_chosen || entry.is_unrecorded || is_awaited;
+    let must_stay =
+        entry.may_be_chosen || entry.is_unrecorded || entry.was_replaced_on_full_disk || is_awaited;
     permit_if(is_last_resort && !must_stay, Policy::TrashEvicted)
 }
 
@@ -301,6 +304,13 @@ mod tests {
     fn data_that_nobody_removed_outlasts_its_day_and_a_full_disk() {
         let found = TrashEntry { is_unrecorded: true, ..kept(48 * 60) };
         assert_eq!([expire(found), evict(found, FULL)], [None; 2]);
+    }
+
+    #[test]
+    fn data_that_was_replaced_on_a_full_disk_has_its_whole_day() {
+        let replaced = |minutes| TrashEntry { was_replaced_on_full_disk: true, ..kept(minutes) };
+        assert_eq!(evict(replaced(23 * 60), FULL), None);
+        assert!(expire(replaced(25 * 60)).is_some());
     }
 
     #[test]

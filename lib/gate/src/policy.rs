@@ -105,7 +105,7 @@ impl Policy {
             Self::TrashEvicted => Description {
                 act: Act::Delete,
                 what: "an entry of the trash is deleted before its day is over",
-                when: "the node's disk was 98 % full with less than 1 GiB left, even without caches, unused images and old logs",
+                when: "the node's disk was 98 % full with less than 1 GiB left, even without caches, unused images and old logs; data that was replaced when the disk was full already stays",
                 undo: "only from a backup; `ctl status` warns of a disk that fills long before",
             },
             Self::HandedOver => Description {

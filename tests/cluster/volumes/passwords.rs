@@ -41,8 +41,15 @@ fn a_repository_that_has_missed_a_change_of_the_password_joins_the_next_ones() {
         app.laptop.wait_for_success("volume backup app_data");
 
         std::fs::rename(&repository, &away).expect("it has backups");
-        change_password(app, "another-one");
+        app.write("password", "another-one");
+        app.refused("backup password password", "the password stays as it is");
+
+        // Only the backups of a removed volume do not stop a change.
+        app.ctl("stack rm --volumes --force app");
+        assert!(change_password(app, "another-one").contains("keeps its password"));
         std::fs::rename(&away, &repository).expect("/tmp is writable");
+        app.ctl("volume undelete app_data");
+        app.deploy(&file("{}"));
         app.refused("backup ls --volume app_data", "wrong password");
 
         change_password(app, "open-sesame");

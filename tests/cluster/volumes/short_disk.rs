@@ -95,7 +95,7 @@ fn the_manuals_way_to_restore_without_room_for_both_states_loses_no_write() {
 }
 
 #[test]
-fn a_volume_that_is_full_to_the_last_inode_is_backed_up() {
+fn a_volume_that_is_full_to_the_last_inode_is_backed_up_and_restored() {
     on_nodes(1, |app| {
         app.write("keys", "RESTIC_PASSWORD=open-sesame");
         app.deploy(&file("{driver: cluster, driver_opts: {size: 256m}}"));
@@ -108,9 +108,39 @@ fn a_volume_that_is_full_to_the_last_inode_is_backed_up() {
             );
             app.sh("app_db.1", &format!("({fill}) 2>/dev/null || true"));
             app.laptop.wait_for_success("backup create --stack app");
+            if round == 1 {
+                app.ctl("backup restore --yes --stack app");
+                assert_eq!(app.rows(), "monday");
+            }
         }
         app.ctl("backup restore --yes --volume app_data --as beside");
         assert_eq!(app.on_volume("n0", "beside", "cat rows; ls large2"), "monday\nlarge2\n");
+    });
+}
+
+#[test]
+fn a_restore_on_another_node_keeps_what_it_replaces_on_a_full_disk() {
+    on_small_disk(2, |app, disk| {
+        app.write("keys", "RESTIC_PASSWORD=sesame");
+        app.ctl("node update --availability pause n1");
+        app.deploy(&file(&format!("{{x-backup: {{to: {}/store, secret: keys}}}}", app.root().display())));
+        app.ctl("node update --availability active n1");
+        app.ctl("volume backup app_data");
+        app.add_row("today");
+        app.sh("app_db.1", "yes | head -c 30m >/data/table; sync");
+        app.ctl("volume create --node n0 --driver cluster removed");
+        app.on_volume("n0", "removed", "yes | head -c 1m >table; sync");
+
+        disk.leave(2 << 20);
+        app.refused("backup restore --yes --stack app", "ctl volume move");
+        app.ctl("backup restore --yes --stack app --node n1");
+
+        // The oldest entry would go first.
+        app.ctl("volume rm removed");
+        app.laptop.wait_for_output("status", "volume removed was deleted from the trash of node n0 early");
+        disk.free();
+        app.laptop.wait_for_success("volume undelete app_data");
+        assert_eq!(app.rows(), "today");
     });
 }
 

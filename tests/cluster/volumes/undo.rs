@@ -105,3 +105,49 @@ fn undeleting_a_stack_leaves_a_volume_alone_that_was_only_restored_earlier() {
         assert!(app.ctl("volume ls --quiet").contains("app_files"));
     });
 }
+
+#[test]
+fn undeleting_twice_does_not_replace_a_volume_by_its_copy() {
+    on_nodes(2, |app| {
+        app.write("keys", "unused");
+        let copied = file("{driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1h}}");
+        app.deploy(&copied);
+        app.wait_for("app_data", "it has a copy", |volume| volume["cluster"]["copies"][0]["age_ms"].is_u64());
+        app.add_row("today");
+
+        app.ctl("stack rm --volumes --force app");
+        app.ctl("volume undelete --stack app");
+        for again in ["volume undelete --stack app", "volume undelete app_data"] {
+            app.refused(again, "the trash has no volume");
+        }
+        app.deploy(&copied);
+        assert_eq!(app.rows(), "today");
+    });
+}
+
+#[test]
+fn commands_for_a_stack_leave_a_volume_alone_that_was_renamed_away_from_it() {
+    on_nodes(1, |app| {
+        app.write("keys", "unused");
+        app.deploy(&file("{}"));
+        app.add_row("monday");
+        app.ctl("stack rm app");
+        app.ctl("volume rename app_data shop_data");
+
+        let plan = app.said("deploy --yes");
+        assert!(plan.contains("it was renamed to shop_data"), "{plan}");
+        let said = app.said("stack rm --volumes --force app");
+        assert!(said.contains("volume shop_data stays"), "{said}");
+
+        // The trash gets a state of the renamed volume, which still has the label of its first stack.
+        app.ctl("deploy --yes -p shop");
+        app.ctl("volume export shop_data data.tar");
+        app.ctl("volume import --replace shop_data data.tar");
+        app.laptop.wait_for_success("exec shop_db.1 touch /data/later");
+        assert_eq!(app.ctl("volume undelete --stack app"), "app_data\n");
+        app.ctl("exec shop_db.1 test -e /data/later");
+
+        assert_eq!(undo_of(app, "stack rm --volumes --force shop"), "volume undelete --stack shop");
+        assert!(!app.ctl("volume ls --quiet").contains("shop_data"));
+    });
+}

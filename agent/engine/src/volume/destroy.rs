@@ -67,7 +67,11 @@ impl Volumes {
             Some(key) => self.resume_rename(&key).await.map(|()| key),
             None => {
                 let key = self.new_key(name);
-                let trashed = Record { trashed: Some(Trashed::new(name, origin)), ..record.clone() };
+                let mut trashed = Trashed::new(name, origin);
+                let is_full = Room::on(&self.inner.root).is_ok_and(|room| room.is_below(Level::AboveTrash));
+                trashed.was_replaced_on_full_disk = is_full && origin != Origin::Removed;
+
+                let trashed = Record { trashed: Some(trashed), ..record.clone() };
                 self.move_record(name, entry, &key, trashed).await.map(|()| key)
             }
         };

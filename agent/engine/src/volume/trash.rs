@@ -67,6 +67,9 @@ pub(super) struct Trashed {
     counted_at: Option<u64>,
     #[serde(default)]
     size: Option<Size>,
+    /// As [`TrashEntry::was_replaced_on_full_disk`].
+    #[serde(default)]
+    pub(super) was_replaced_on_full_disk: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +100,7 @@ impl Trashed {
             kept_ms: 0,
             counted_at: Some(boot_ms()),
             size: None,
+            was_replaced_on_full_disk: false,
         }
     }
 
@@ -128,6 +132,8 @@ pub struct TrashEntry {
     pub origin: Option<Origin>,
     /// The data was fetched for a restore or an import, and has never been a volume.
     pub is_unused: bool,
+    /// Other data took its place when the disk had no room for a trash any more.
+    pub was_replaced_on_full_disk: bool,
     /// What it takes of the disk; `None` until [`Volumes::measure_trash`] has seen it.
     pub size: Option<Amount>,
     /// Its data, under the entry's key.
@@ -160,6 +166,7 @@ impl Volumes {
                 kept: Duration::from_millis(trashed.age_ms(self.inner.opened_at, now)),
                 origin: trashed.origin,
                 is_unused: trashed.is_unused(),
+                was_replaced_on_full_disk: trashed.was_replaced_on_full_disk,
                 size: trashed.size.map(|Size { bytes, inodes }| Amount { bytes, inodes }),
                 name: trashed.name,
                 stored,

@@ -118,10 +118,18 @@ impl Image {
 
     async fn delete_existing(&self, paths: &[PathBuf]) -> Result<(), Error> {
         let found: Vec<&PathBuf> = paths.iter().filter(|path| path.exists()).collect();
-        if !found.is_empty() {
-            BTRFS.command()?.args(["subvolume", "delete"]).args(found).output().await?;
+        if found.is_empty() {
+            return Ok(());
         }
-        Ok(())
+
+        match BTRFS.command()?.args(["subvolume", "delete"]).args(found).output().await {
+            Err(Error::Tool { said, .. }) if said.contains("send may be in progress") => {
+                Err(Error::Interrupted(
+                    "another node is fetching that snapshot; try again when it is done".to_owned(),
+                ))
+            }
+            outcome => outcome.map(drop),
+        }
     }
 
     /// Deletes all snapshots but those to be kept, and all that are not complete.

@@ -88,6 +88,10 @@ pub struct Ownership {
     pub declared_by: String,
     /// The volume is left out of the cluster's backups.
     pub opts_out: bool,
+    /// The volume's former name, until a stack mounts it as its own again. Meanwhile the stack's users still have access to
+    /// it, but commands for the whole stack leave it alone. Since generation 19.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub renamed_from: String,
 }
 
 /// How far the volume's node has followed changes of the options.

@@ -149,14 +149,24 @@ pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<Stri
             ));
         }
     }
-    for name in
-        wanted.iter().filter(|name| protection::in_trash(state, name).next().is_some() && !has_data(name))
-    {
-        warnings.insert(format!(
-            "volume {name} starts empty, and the trash has an earlier one: ctl volume undelete {name}"
-        ));
+
+    for name in wanted.iter().filter(|name| !has_data(name)) {
+        warnings.extend(earlier_data(state, name));
     }
     warnings.into_iter().collect()
+}
+
+/// For a volume that starts empty: where the data is that last had its name.
+fn earlier_data(state: &State, name: &str) -> Option<String> {
+    if let Some(renamed) = state.volumes().find(|volume| volume.ownership.renamed_from == name) {
+        return Some(format!(
+            "volume {name} starts empty, because it was renamed to {0}; to go on with that data: ctl volume rename --replace {0} {name}",
+            renamed.name
+        ));
+    }
+
+    protection::in_trash(state, name).next()?;
+    Some(format!("volume {name} starts empty, and the trash has an earlier one: ctl volume undelete {name}"))
 }
 
 /// A stack that is deployed anew has forgotten its jobs, so one that fills a database would run on the data that it has left.

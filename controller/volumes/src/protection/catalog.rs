@@ -277,11 +277,10 @@ impl Catalog {
 
         let volume = if self.is_foreign { None } else { state.volume(&origin.volume) };
         choose::candidates(self.backups.clone(), volume.map(AsRef::as_ref), id, until_ms).map_err(|why| {
-            let mut reasons = vec![why];
-            if self.backups.is_empty() {
-                reasons.extend(self.warnings.iter().cloned());
+            if self.backups.is_empty() && !self.warnings.is_empty() {
+                return refused(self.warnings.join("; "));
             }
-            refused(format!("{} {}", self.title, reasons.join("; ")))
+            refused(format!("{} {why}", self.title))
         })
     }
 

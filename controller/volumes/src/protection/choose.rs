@@ -76,9 +76,30 @@ pub(crate) fn passed_over(volume: &str, candidates: &[Snapshot], chosen: &Snapsh
     ))
 }
 
+/// A warning if the newest backup under a volume's name is of a volume that an undelete or a rename has replaced.
+pub(crate) fn newer_of_other_data(volume: &str, all: &[Snapshot], candidates: &[Snapshot]) -> Option<String> {
+    let own = candidates.last()?;
+    let others = all.iter().filter(|backup| backup.volume_id != own.volume_id || backup.is_of_replaced_data);
+    let newer = others.filter(|backup| backup.created_at_ms > own.created_at_ms);
+    let newest = newer.max_by_key(|backup| backup.created_at_ms)?;
+    Some(format!(
+        "another volume that was named {volume} has a newer backup, of {}; to take that one: ctl backup restore {volume}@{}",
+        time(newest.created_at_ms),
+        newest.name
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_newer_backup_of_another_volume_of_that_name_is_named() {
+        let own = [backup(1, 2000)];
+        let with = |other| newer_of_other_data("db", &[other, backup(1, 2000)], &own);
+        assert_eq!(with(backup(2, 1000)), None);
+        assert!(with(backup(2, 3000)).unwrap().ends_with("ctl backup restore db@b3000"));
+    }
 
     fn backup(volume_id: u64, at: u64) -> Snapshot {
         Snapshot {

@@ -7,7 +7,7 @@ use controller_core::object::protection::DiskVolume;
 use controller_core::{Command, Node, State};
 use proto::v1;
 
-use super::node;
+use super::{node, refused};
 use crate::Context;
 
 /// The change that replaces a volume with data prepared on this node.
@@ -42,7 +42,9 @@ pub(crate) async fn stage(
         secret: super::secret(&context.ca, state, &origin.secret).filter(|_| origin.is_backup),
         origin: Some(origin),
     };
-    let staged = node::client(context, node)?.stage_volume(request).await.map_err(node::failed(node))?;
+    let staged = node::client(context, node)?.stage_volume(request).await.map_err(|status| {
+        refused(format!("volume {} on node {}: {}", planned.volume.name, node.name, status.message()))
+    })?;
     Ok(Replacement { from: staged.into_inner().key, ..planned })
 }
 

@@ -142,6 +142,14 @@ pub(super) async fn change_password(global: &Global, args: PasswordArgs) -> Resu
         ));
     }
 
+    if data.iter().any(|byte| b"\"'#".contains(byte)) {
+        output::warnings(&[
+            "each quote and # in that file is a part of the password; in a secret file, it needs \
+                            quotes of the other kind around it"
+                .to_owned(),
+        ]);
+    }
+
     let request = ChangeBackupPasswordRequest {
         volume: args.volume.unwrap_or_default(),
         password: Some(FileValue { data }),

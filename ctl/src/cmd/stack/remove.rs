@@ -45,31 +45,29 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             .to_owned()]);
     }
 
-    let how_long = if args.now { "for good" } else { "after a day in the trash" };
-    let stacks = args.stacks.join(", ");
-    let question = format!("This deletes the data in the volumes of {stacks}, {how_long}. Continue?");
-    if args.volumes && !args.force && !terminal::confirm(&question)? {
+    if args.volumes && !args.force && !terminal::confirm(&question(global, &args).await)? {
         return Err(CommandError::internal("cancelled; nothing was removed"));
     }
 
     let client = client::with_progress(global, Style::Auto);
     for name in &args.stacks {
         let images = if args.rmi { images(global).await? } else { BTreeSet::new() };
+        let mut unknown = None;
         match deploy::remove(&client, name).await {
             Ok(_) if args.detach => {}
             Ok(mut rollout) => {
                 drop(change::wait(name, false, async |report| rollout.ended(report).await).await?);
             }
             // Its volumes outlive it.
-            Err(error) if args.volumes && error.kind == Kind::NotFound => {
-                if remove_volumes(global, name, args.now).await? == 0 {
-                    return Err(error);
-                }
-            }
+            Err(error) if args.volumes && error.kind == Kind::NotFound => unknown = Some(error),
             Err(error) => return Err(error),
         }
-        if args.volumes {
-            remove_volumes(global, name, args.now).await?;
+
+        if args.volumes
+            && remove_volumes(global, name, args.now).await? == 0
+            && let Some(error) = unknown
+        {
+            return Err(error);
         }
         if args.rmi {
             let still = self::images(global).await?;
@@ -82,6 +80,21 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         output::line(name);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Names the volumes that the controllers know. If they do not answer, the removal says so.
+async fn question(global: &Global, args: &Args) -> String {
+    let mut names = Vec::new();
+    for volume in cluster::known(global).await.unwrap_or_default() {
+        if args.stacks.contains(&volume.owner) && volume.renamed_from.is_empty() {
+            names.push(volume.name);
+        }
+    }
+
+    let stacks = args.stacks.join(", ");
+    let names = if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) };
+    let how_long = if args.now { "for good" } else { "after a day in the trash" };
+    format!("This deletes the data in the volumes of {stacks}{names}, {how_long}. Continue?")
 }
 
 /// Such a user may remove stacks, but not their data.
@@ -119,6 +132,13 @@ async fn remove_from_all_nodes(global: &Global, stack: &str, now: bool) -> Resul
     let mut removed = 0;
     let mut removed_later = Vec::new();
     let known = cluster::known(global).await?;
+    for volume in known.iter().filter(|volume| volume.owner == stack && !volume.renamed_from.is_empty()) {
+        output::note(&format!(
+            "volume {} stays, because it was renamed from {}",
+            volume.name, volume.renamed_from
+        ));
+    }
+
     for volume in known.iter().filter(|volume| !volume.is_plain || volume.is_lost) {
         // Older controllers name no owner, and the labels of a volume that was moved are on its node.
         let is_moved = volume.owner.is_empty()
@@ -169,8 +189,12 @@ async fn remove_from_all_nodes(global: &Global, stack: &str, now: bool) -> Resul
     Err(error)
 }
 
-/// The label names the stack that created a volume, which may have passed to another one since.
+/// The label names the stack that created a volume, which may have passed to another one since, or been renamed away.
 fn owner<'a>(record: Option<&'a ClusterVolume>, labels: &'a HashMap<String, String>) -> Option<&'a str> {
+    if record.is_some_and(|record| !record.renamed_from.is_empty()) {
+        return None;
+    }
+
     let recorded = record.map(|record| &record.owner).filter(|owner| !owner.is_empty());
     recorded.or(labels.get(STACK_LABEL)).map(String::as_str)
 }

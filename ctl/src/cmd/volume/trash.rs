@@ -101,9 +101,16 @@ pub(super) async fn list(global: &Global, scope: super::Scope) -> Result<ExitCod
 }
 
 pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<ExitCode, CommandError> {
-    let all = search(global).await?;
+    let known = cluster::known_if_any(global).await?;
+    let existing = known.as_deref().unwrap_or_default();
+    let mut all = search(global).await?;
+    all.retain(|found| args.volumes.contains(&found.entry.key) || !is_leftover_copy(&found.entry, existing));
+
+    let is_meant = |volume: &DiskVolume, stack: &str| {
+        is_of_stack(volume, stack) && !has_left_stack(&volume.name, stack, existing)
+    };
     let of_stack =
-        all.iter().filter(|found| args.stack.as_ref().is_some_and(|stack| is_of_stack(&found.volume, stack)));
+        all.iter().filter(|found| args.stack.as_ref().is_some_and(|stack| is_meant(&found.volume, stack)));
     let names: BTreeSet<&String> = of_stack.map(|found| &found.volume.name).chain(&args.volumes).collect();
     if names.is_empty() {
         let stack = args.stack.unwrap_or_default();
@@ -127,9 +134,8 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
         chosen.push(found);
     }
 
-    let known = cluster::known_if_any(global).await?;
     if args.stack.is_some() {
-        leave_out_earlier_entries(&mut chosen, &args.volumes, known.as_deref().unwrap_or_default());
+        leave_out_earlier_entries(&mut chosen, &args.volumes, existing);
     }
 
     let undo = Undo::prepare(global, known.is_some()).await;
@@ -154,6 +160,22 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
         check_none_is_left(global, stack).await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether an entry is only the copy of a volume that has since come back from the trash, or has another name. It lacks
+/// that volume's last writes, so only its key brings it back.
+fn is_leftover_copy(entry: &TrashEntry, known: &[ClusterVolume]) -> bool {
+    let Some(copy) = entry.volume.as_ref().filter(|volume| !volume.is_live) else { return false };
+
+    // A volume's ID is the time of its creation.
+    entry.origin() == Origin::Removed
+        && known.iter().any(|volume| volume.created_at_ms == copy.id && !volume.is_lost)
+}
+
+/// Whether the volume that has this name now is not the stack's, whatever the labels of its earlier states say.
+fn has_left_stack(name: &str, stack: &str, known: &[ClusterVolume]) -> bool {
+    let Some(volume) = known.iter().find(|volume| volume.name == name) else { return false };
+    !volume.renamed_from.is_empty() || (!volume.owner.is_empty() && volume.owner != stack)
 }
 
 /// `--stack` undoes one command. The trash may also have what an earlier one replaced, of a volume that has been in use since.
@@ -327,6 +349,18 @@ mod tests {
     fn a_copy_is_taken_if_it_is_the_newest_state() {
         let entries = [entry("old", 1, Origin::ReplacedByRestore), entry("copy", 2, Origin::Removed)];
         assert_eq!(chosen(&entries, "db"), Some("copy"));
+    }
+
+    #[test]
+    fn the_copy_of_a_volume_that_is_back_does_not_replace_it() {
+        let back = ClusterVolume { created_at_ms: 1, ..ClusterVolume::default() };
+        let successor = ClusterVolume { created_at_ms: 2, ..ClusterVolume::default() };
+        let lost = ClusterVolume { is_lost: true, ..back.clone() };
+        let copy = entry("copy", 1, Origin::Removed);
+
+        assert!(!is_leftover_copy(&entry("live", 1, Origin::Removed), std::slice::from_ref(&back)));
+        assert!(is_leftover_copy(&copy, &[back]));
+        assert!(!is_leftover_copy(&copy, &[successor, lost]));
     }
 
     #[test]

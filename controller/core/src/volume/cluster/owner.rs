@@ -29,6 +29,9 @@ pub(super) fn plan(state: &State) -> Vec<VolumeChange> {
         let Some(volume) = state.volume(&name) else { continue };
         let mut ownership = volume.ownership.clone();
         owner(volume, &uses).clone_into(&mut ownership.stack);
+        if uses.iter().any(|it| it.stack == ownership.stack && !it.mount.volume.external) {
+            ownership.renamed_from.clear();
+        }
 
         if let Some(deciding) = deciding_use(&ownership, &uses) {
             let opt_out = deciding.mount.volume.labels.get(OPT_OUT_LABEL);

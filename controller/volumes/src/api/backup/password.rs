@@ -9,7 +9,7 @@ use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_ca::file_value;
 use controller_core::object::protection::BackupPolicy;
-use controller_core::volume::protection::{self, places};
+use controller_core::volume::protection::{self, places, repositories};
 use controller_core::{Command, FileKind, Node, State};
 use proto::v1;
 use tonic::Status;
@@ -17,7 +17,8 @@ use tonic::Status;
 use super::policy;
 use crate::Context;
 use crate::protection::{
-    IMAGES_REPOSITORY, STATE_REPOSITORY, cluster, cluster_keys, for_nodes, node, refused, seal, secret,
+    IMAGES_REPOSITORY, STATE_REPOSITORY, catalog, cluster, cluster_keys, for_nodes, node, refused, seal,
+    secret,
 };
 
 const MAX_PASSWORD_BYTES: usize = 1000;
@@ -37,10 +38,18 @@ pub(super) async fn change(
             v1::ChangeRepositoryKeyRequest { repository, new_secret: Some(new_secret.clone()), remove_old };
         node::client(context, node)?.change_repository_key(request).await.map_err(node::failed(node))
     };
+    let has_existed =
+        |location: &str, node: &Node| repositories::expected(&state, location, &node.id).is_some();
+
     let mut changed = Vec::new();
-    for (location, node) in repositories(&state, name)? {
+    for (location, node) in repositories_in_use(&state, name)? {
         if call(&location, node, false).await?.into_inner().exists {
             changed.push((location, node));
+        } else if has_existed(&location, node) {
+            // It would come back with a password that the cluster no longer has.
+            return Err(
+                refused(format!("the password stays as it is: {}", catalog::vanished(&location))).into()
+            );
         }
     }
 
@@ -53,6 +62,9 @@ pub(super) async fn change(
         }
         match call(&location, node, false).await {
             Ok(answer) if answer.get_ref().exists => changed.push((location, node)),
+            Ok(_) if has_existed(&location, node) => {
+                response.left_out.push(format!("{location} is not there, and keeps its password"));
+            }
             Ok(_) => {}
             Err(error) => response.left_out.push(format!("{location} keeps its password: {error}")),
         }
@@ -134,7 +146,7 @@ fn new_secret(
 }
 
 /// Each with a node that reaches it.
-fn repositories<'a>(state: &'a State, secret: &str) -> Result<Vec<(String, &'a Node)>, ApiError> {
+fn repositories_in_use<'a>(state: &'a State, secret: &str) -> Result<Vec<(String, &'a Node)>, ApiError> {
     let mut all = Vec::new();
     let of_cluster = cluster::policy(state).ok().map(|policy| &policy.backup).filter(|_| secret.is_empty());
     for volume in state.volumes() {

@@ -65,6 +65,16 @@ pub(super) async fn restore(
             None => origins[index].clone(),
         };
         warnings.extend(choose::passed_over(&origin.volume, &candidates[index], &backup));
+        if let Some(catalog) = &catalogs[index]
+            && origins[index].snapshot.is_empty()
+            && request.at_ms == 0
+        {
+            warnings.extend(choose::newer_of_other_data(
+                &origin.volume,
+                &catalog.backups,
+                &candidates[index],
+            ));
+        }
 
         backups.push(v1::VolumeBackup { volume: origin.volume.clone(), backup: Some(backup) });
         if !request.dry_run {

@@ -6,6 +6,7 @@ use container_spec::task::SLOT_LABEL;
 
 use super::{begin_epoch, create, disks, find, moves, outdate_copies, refuse, removal};
 use crate::command::Replacement;
+use crate::generation::COUNTED_PAUSES;
 use crate::ids::NodeId;
 use crate::object::Volume;
 use crate::object::volume::{Permitted, Scope, Transition, VolumeCopy};
@@ -116,6 +117,9 @@ fn record_for_free_name(
         volume.scope = source.scope;
         volume.options = source.options;
         volume.ownership = source.ownership;
+        if state.records(COUNTED_PAUSES) && volume.ownership.renamed_from.is_empty() {
+            volume.ownership.renamed_from = source.name;
+        }
         volume.labels = source.labels;
         volume.labels.remove(SLOT_LABEL);
     } else {
