@@ -22,9 +22,9 @@
 //! While a `Persist` is out, other inputs wait inside. That is also what groups
 //! commits: everything proposed meanwhile becomes one batch.
 //!
-//! A commit index alone is never written: it goes with the next entries, so an
-//! idle group writes nothing. A restarted voter learns it again from its leader,
-//! or by leading.
+//! A commit index goes to disk with the next entries, so an idle group writes
+//! nothing. A restarted voter learns it again from its leader, or by leading.
+//! Only for a change of the group is it written at once; see `member`.
 //!
 //! Guards against raft 0.7.0: a peer's next index is kept above its match index
 //! (#557); a heartbeat that commits beyond our log is dropped instead of
@@ -44,7 +44,7 @@ use std::sync::Arc;
 use raft::eraftpb::{Entry, HardState, Message, MessageType};
 use raft::{Config, RawNode, Ready, SnapshotStatus, StateRole};
 
-use super::codec::{decode_message, encode_message, from_raft};
+use super::codec::{decode_message, encode_message, from_raft, is_change};
 use super::log_bridge;
 use super::log_store::{Batch, LogError, LogStore, Snapshot};
 use super::settings::{OpenError, RaftSettings, founding};
@@ -72,6 +72,10 @@ pub struct Consensus {
     applied: u64,
     applied_term: u64,
     written: HardState,
+    /// Committed entries that have yet to be applied, because they wait for their commit index to be written.
+    committed: Vec<Entry>,
+    /// Messages that wait with them, since they may tell of that index.
+    unsent: Vec<Message>,
     reads: read::Reads,
     /// The largest id that was ever seen in the group. Ids are not reused: who is below and no member was removed.
     newest: u64,
@@ -122,6 +126,8 @@ impl Consensus {
             applied,
             applied_term,
             written,
+            committed: Vec::new(),
+            unsent: Vec::new(),
             reads: read::Reads::default(),
             newest,
         })
@@ -237,17 +243,16 @@ impl Consensus {
     /// Hands out everything raft has to say, up to the first thing that must be durable.
     fn settle(&mut self, out: &mut Vec<RaftOutput>) {
         self.observe(out);
-        while self.unpersisted.is_none() && self.raw.has_ready() {
+        while self.unpersisted.is_none() && (self.raw.has_ready() || !self.committed.is_empty()) {
             let mut ready = self.raw.ready();
-            send(&ready.take_messages(), out);
             self.reads.confirmed(ready.take_read_states());
-            self.apply(ready.take_committed_entries(), out);
+            self.send_and_apply(ready.take_messages(), ready.take_committed_entries(), out);
             let entries = ready.take_entries();
             let raft_snapshot = ready.snapshot().clone();
             let snapshot = (!raft_snapshot.is_empty()).then(|| Arc::new(from_raft(raft_snapshot)));
             let state = self.raw.raft.hard_state();
             let changed = state.term != self.written.term || state.vote != self.written.vote;
-            if entries.is_empty() && snapshot.is_none() && !changed {
+            if entries.is_empty() && snapshot.is_none() && !changed && self.committed.is_empty() {
                 self.advance(ready, out);
             } else {
                 let hard_state = (state != self.written || snapshot.is_some()).then(|| state.clone());
@@ -282,9 +287,21 @@ impl Consensus {
     fn advance(&mut self, mut ready: Ready, out: &mut Vec<RaftOutput>) {
         send(&ready.take_persisted_messages(), out);
         let mut light = self.raw.advance_append(ready);
-        send(&light.take_messages(), out);
-        self.apply(light.take_committed_entries(), out);
+        self.send_and_apply(light.take_messages(), light.take_committed_entries(), out);
         self.raw.advance_apply_to(self.applied);
+    }
+
+    /// Holds both back while the entries have a change of the group whose commit index is not on disk.
+    fn send_and_apply(&mut self, messages: Vec<Message>, committed: Vec<Entry>, out: &mut Vec<RaftOutput>) {
+        self.unsent.extend(messages);
+        self.committed.extend(committed);
+        if self.committed.iter().any(|entry| is_change(entry) && entry.index > self.written.commit) {
+            return;
+        }
+
+        send(&std::mem::take(&mut self.unsent), out);
+        let entries = std::mem::take(&mut self.committed);
+        self.apply(entries, out);
     }
 
     fn apply(&mut self, entries: Vec<Entry>, out: &mut Vec<RaftOutput>) {

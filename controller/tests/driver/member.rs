@@ -87,6 +87,21 @@ fn members_are_remembered_over_a_restart_with_and_without_a_snapshot() {
 }
 
 #[test]
+fn the_last_voter_leads_after_a_crash_that_follows_the_removal_of_the_other() {
+    let mut world = World::new(2);
+    world.run(30);
+    let leader = world.leader().expect("elected");
+    world.change(leader, 1, MemberChange::Remove(3 - leader));
+    world.run(5);
+
+    world.crash(3 - leader);
+    world.crash(leader);
+    world.start(leader);
+    world.run(80);
+    assert_eq!(world.leader(), Some(leader));
+}
+
+#[test]
 fn who_was_removed_cannot_disturb_the_group() {
     let (mut world, leader) = group();
     let removed = leader % 3 + 1;

@@ -1,8 +1,8 @@
 //! Who belongs to the group: proposing a change of it, and carrying it out once it is committed.
 //!
 //! A change holds from the moment its entry is applied, and no other is proposed before that; so two groups that
-//! follow each other always share a majority. The commit index is durable together with the entries that came after
-//! it, so a restarted voter lags behind by one change at most.
+//! follow each other always share a majority. A voter writes the commit index before it applies a change or tells
+//! others of it. Otherwise it could forget the change in a crash, and wait for the vote of a member that has left for good.
 
 use raft::eraftpb::{ConfState, Entry};
 
