@@ -85,7 +85,7 @@ fn data_survives_restores_removals_and_lost_disks() {
 /// In these runs hosts join again during a move or a restore, and controllers are restored several times.
 #[test]
 fn data_survives_rare_orders_of_events() {
-    for seed in ["60", "83", "257", "591", "949", "1524", "1700", "3694", "3776", "138965751"] {
+    for seed in ["60", "83", "257", "591", "949", "1524", "1700", "3694", "3776", "138965751", "542015283"] {
         let output = sim(&["recovery", "1", seed]);
         assert!(output.status.success(), "{}", text(&output));
     }

@@ -6,9 +6,11 @@ use container_spec::mount::backup::GRACE_PERIOD;
 use container_spec::mount::cluster::Options;
 
 use super::{find, locations_of, moves, refusal};
-use crate::object::Volume;
+use crate::generation::COUNTED_PAUSES;
+use crate::ids::TaskId;
 use crate::object::protection::RemovedVolume;
 use crate::object::volume::{Permitted, VolumeCopy};
+use crate::object::{TaskState, Volume};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::time::Timestamp;
@@ -86,6 +88,7 @@ pub(crate) fn retire(
 ) -> Result<(), Refusal> {
     let name = volume.name.clone();
     let locations = locations_of(state, &volume);
+    let volume_was_lost = volume.is_cluster_wide() && cluster::is_gone(state, &volume);
     let nodes_with_live_data = [volume.node(), volume.other_disks.duplicate];
     let mut removed = volume.into_removed(permitted).map_err(|error| refusal(&name, error))?;
 
@@ -106,9 +109,23 @@ pub(crate) fn retire(
     for location in locations {
         drop_record(state, &location);
     }
+    if state.records(COUNTED_PAUSES) && volume_was_lost {
+        forget_ended_tasks(state, &name);
+    }
     protection::needs_no_restore(state, &name);
     state.put_volume(removed);
     Ok(())
+}
+
+/// A lost volume's location names no node. The tasks that had it would be taken as proof that its successor has had data,
+/// and that would be lost from the start. A completed task stays, so that its job does not run again.
+fn forget_ended_tasks(state: &mut State, name: &str) {
+    let ended = cluster::tasks_with(state, name).filter(|task| task.state.is_finished());
+    let ids: Vec<TaskId> =
+        ended.filter(|task| task.state != TaskState::Complete).map(|task| task.id).collect();
+    for id in &ids {
+        state.remove_task(id);
+    }
 }
 
 /// Drops a volume's record, and leaves all disks as they are.
