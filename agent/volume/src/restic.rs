@@ -30,6 +30,7 @@ const INSTANT: &str = "instant=";
 const FILES_VANISHED: i32 = 3;
 /// What restic says when another one holds a lock, before it names that one.
 const LOCKED: &str = "repository is already locked";
+const CANNOT_LOCK: &str = "unable to create lock";
 /// So many backups are deleted by one run of restic, whose command line has a limit.
 const MAX_DELETED_AT_ONCE: usize = 5000;
 
@@ -251,6 +252,11 @@ impl Repository {
 
         match self.while_answering(Box::pin(finished)).await? {
             Err(Error::Tool { said, .. }) if said.contains(LOCKED) => Err(self.locked(&said)),
+            // restic says this with a stack trace, and without the place.
+            Err(error) if error.is_full() && error.to_string().contains(CANNOT_LOCK) => {
+                let said = format!("no space left on device that has {}; make room there", self.location);
+                Err(Error::Tool { program: "restic", said })
+            }
             outcome => outcome,
         }
     }

@@ -80,6 +80,22 @@ fn backups_that_a_new_destination_and_password_leave_behind_are_named_and_restor
 }
 
 #[test]
+fn a_stack_is_restored_from_a_destination_whose_folder_was_renamed() {
+    on_nodes(1, |app| {
+        app.deploy(&file("{}"));
+        app.add_row("monday");
+        enable(app, "old", "open-sesame", "");
+        app.laptop.wait_for_success("backup create --stack app");
+        app.add_row("tuesday");
+
+        std::fs::rename(app.root().join("old"), app.root().join("new")).expect("it has backups");
+        enable(app, "new", "open-sesame", "");
+        app.ctl("backup restore --yes --stack app");
+        assert_eq!(app.rows(), "monday");
+    });
+}
+
+#[test]
 fn a_shorter_keep_is_announced_also_after_a_break() {
     on_nodes(1, |app| {
         app.deploy(&file("{}"));

@@ -125,6 +125,10 @@ fn backups_follow_a_volume_through_a_rename_and_not_its_old_name() {
         app.ctl("volume verify new");
         std::fs::remove_dir_all(to.join("old")).expect("it has backups");
         app.refused("volume verify new", "cannot check the earlier backups");
+        assert!(app.said("backup ls --volume new").contains("out of reach"));
+
+        app.ctl(&format!("backup start-over {}", to.display()));
+        assert!(!app.said("backup ls --volume new").contains("out of reach"));
     });
 }
 
@@ -259,6 +263,7 @@ fn a_full_store_and_a_damaged_repository_are_findings_whose_advice_works() {
         // Without room even for restic's lock, intact backups still pass their check.
         disk.fill(0);
         app.ctl("backup verify --volume app_data");
+        app.refused("backup create --stack app", "make room there");
         disk.free();
 
         let repository = store.join("app_data");

@@ -165,7 +165,8 @@ impl Catalog {
         }
 
         // A volume's own backups are what a restore means, if it has any.
-        let expected = if own.is_empty() { remembered } else { own.iter().collect() };
+        let mut expected = if own.is_empty() { remembered } else { own.iter().collect() };
+        expected.retain(|place| repositories::is_remembered(state, &place.repository()));
         self.check_places(&expected, &failures);
         if let Some(repository) = expected.last().map(|place| place.repository())
             && self.backups.is_empty()
@@ -227,9 +228,20 @@ impl Catalog {
                 let destination = &place.destination;
                 warning = format!("{warning}; to use other keys, add --from {destination} --secret NAME");
             }
-            self.lacks_latest = Some(warning.clone());
+            if self.was_moved(place, places) {
+                warning =
+                    format!("{warning}; if you have moved them: ctl backup start-over {}", place.destination);
+            } else {
+                self.lacks_latest = Some(warning.clone());
+            }
             self.warnings.push(warning);
         }
+    }
+
+    /// Whether backups of a place are in a repository to which the cluster has not written them, so that a user has.
+    fn was_moved(&self, place: &BackupPlace, places: &[&BackupPlace]) -> bool {
+        let mut own = self.backups.iter().filter(|backup| backup.volume_id == place.volume_id);
+        own.any(|backup| !places.iter().any(|known| self.is_in(backup, known)))
     }
 
     /// Counts the backups that the volume `id` has inherited by a rename as its own. The latest of them is of its data

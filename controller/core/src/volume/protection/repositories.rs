@@ -49,6 +49,13 @@ pub fn expected<'a>(state: &'a State, location: &str, node: &NodeId) -> Option<&
     Some(repository.ids.values().find(|id| !id.is_empty()).map_or("", String::as_str))
 }
 
+/// Whether a repository has had backups, and no user has given those up by starting over.
+#[must_use]
+pub fn is_remembered(state: &State, location: &str) -> bool {
+    let (destination, name) = split(location);
+    state.protection.destinations.get(destination).is_some_and(|known| known.repositories.contains_key(name))
+}
+
 /// Some other repositories that a node has to find in the destination of this one, each with [`expected`] ID. Those
 /// that are still written to come first, since a user may have deleted the others.
 #[must_use]
