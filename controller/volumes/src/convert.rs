@@ -79,6 +79,10 @@ pub fn shown(state: &State, groups: &Groups<'_>, volume: &Volume, now: Timestamp
         problems: problems(state, groups, volume, now),
         is_plain: !volume.is_cluster_wide(),
         owner: owner::stack_of(volume).to_owned(),
+        is_node_full: volume
+            .node()
+            .and_then(|node| state.node(&node))
+            .is_some_and(|node| node.description.disk_percent >= controller_core::DISK_FULL),
         renamed_from: volume.ownership.renamed_from.clone(),
         options: options.pairs().into_iter().collect(),
         home: home(state, groups, volume),

@@ -136,7 +136,8 @@ fn a_restore_on_another_node_keeps_what_it_replaces_on_a_full_disk() {
         app.ctl("backup restore --yes --stack app --node n1");
 
         // The oldest entry would go first.
-        app.ctl("volume rm removed");
+        app.laptop.wait_for_output("node ls", "its disk is full");
+        assert!(app.said("volume rm removed").contains("may delete volume removed at once"));
         app.laptop.wait_for_output("status", "volume removed was deleted from the trash of node n0 early");
         disk.free();
         app.laptop.wait_for_success("volume undelete app_data");

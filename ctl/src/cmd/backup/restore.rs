@@ -94,8 +94,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
         output::result(global.output, &name, &plan.backups);
         return Ok(());
     }
-    restore::in_place(global, RestoreRequest { volumes, ..RestoreRequest::default() }, &When::default())
-        .await?;
+    let request = RestoreRequest { volumes, ..RestoreRequest::default() };
+    restore::in_place(global, request, &When::default(), &plan.warnings).await?;
     Ok(())
 }
 

@@ -45,8 +45,16 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             .to_owned()]);
     }
 
-    if args.volumes && !args.force && !terminal::confirm(&question(global, &args).await)? {
-        return Err(CommandError::internal("cancelled; nothing was removed"));
+    if args.volumes {
+        // If the controllers do not answer, the removal says so.
+        let mut volumes = cluster::known(global).await.unwrap_or_default();
+        volumes.retain(|volume| args.stacks.contains(&volume.owner) && volume.renamed_from.is_empty());
+        if !args.now {
+            output::warnings(&cluster::no_room_in_trash(&volumes));
+        }
+        if !args.force && !terminal::confirm(&question(&args, &volumes))? {
+            return Err(CommandError::internal("cancelled; nothing was removed"));
+        }
     }
 
     let client = client::with_progress(global, Style::Auto);
@@ -82,18 +90,17 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     Ok(ExitCode::SUCCESS)
 }
 
-/// Names the volumes that the controllers know. If they do not answer, the removal says so.
-async fn question(global: &Global, args: &Args) -> String {
-    let mut names = Vec::new();
-    for volume in cluster::known(global).await.unwrap_or_default() {
-        if args.stacks.contains(&volume.owner) && volume.renamed_from.is_empty() {
-            names.push(volume.name);
-        }
-    }
-
+fn question(args: &Args, volumes: &[ClusterVolume]) -> String {
     let stacks = args.stacks.join(", ");
+    let names = Vec::from_iter(volumes.iter().map(|volume| volume.name.as_str()));
     let names = if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) };
-    let how_long = if args.now { "for good" } else { "after a day in the trash" };
+    let how_long = if args.now {
+        "for good"
+    } else if volumes.iter().any(|volume| volume.is_node_full) {
+        "perhaps for good"
+    } else {
+        "after a day in the trash"
+    };
     format!("This deletes the data in the volumes of {stacks}{names}, {how_long}. Continue?")
 }
 
@@ -117,7 +124,7 @@ async fn remove_volumes(global: &Global, stack: &str, now: bool) -> Result<usize
     let removed = remove_from_all_nodes(global, stack, now).await?;
     if removed > 0 && !now {
         output::note(&format!(
-            "its volumes stay in the trash for a day:  ctl volume undelete --stack {stack}"
+            "its volumes stay in the trash for a day, unless a disk is full:  ctl volume undelete --stack {stack}"
         ));
     }
     Ok(removed)

@@ -41,6 +41,18 @@ pub(super) async fn all(client: &mut Client) -> Result<Vec<ClusterVolume>, Comma
     }
 }
 
+/// A warning for each volume that is about to be removed on a node whose disk is full.
+pub(crate) fn no_room_in_trash<'a>(volumes: impl IntoIterator<Item = &'a ClusterVolume>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for volume in volumes.into_iter().filter(|volume| volume.is_node_full) {
+        warnings.push(format!(
+            "the disk of node {} is full, so its trash may delete volume {} at once, for good",
+            volume.node, volume.name
+        ));
+    }
+    warnings
+}
+
 /// All cluster volumes.
 pub(crate) async fn list(global: &Global) -> Result<Vec<ClusterVolume>, CommandError> {
     Ok(known(global).await?.into_iter().filter(|volume| !volume.is_plain).collect())

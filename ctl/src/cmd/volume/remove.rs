@@ -74,7 +74,12 @@ async fn of_host(global: &Global, name: &str, now: bool) -> Result<(), CommandEr
 
 /// Removes a stack's volume from the one node that has it, or forgets one that was lost with its node.
 async fn of_cluster(global: &Global, name: &str, now: bool) -> Result<(), CommandError> {
-    match cluster::known(global).await?.into_iter().find(|volume| volume.name == name) {
+    let known = cluster::known(global).await?.into_iter().find(|volume| volume.name == name);
+    if !now {
+        output::warnings(&cluster::no_room_in_trash(&known));
+    }
+
+    match known {
         // Its node knows of containers that use it.
         Some(volume) if volume.is_plain && !volume.is_lost => {
             return of_host(&global.on_node(&volume.node), name, now).await;

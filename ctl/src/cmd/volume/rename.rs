@@ -25,6 +25,10 @@ pub struct Args {
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let known = cluster::known_if_any(global).await?.unwrap_or_default();
+    if args.volume == args.name && known.iter().any(|volume| volume.name == args.name) {
+        return Err(super::usage(format!("volume {} has that name already", args.name)));
+    }
+
     let [source, target] =
         [&args.volume, &args.name].map(|name| known.iter().find(|volume| volume.name == *name));
     // Another node may have its own of that name.

@@ -132,7 +132,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     }
 
     let request = RestoreRequest { volumes: vec![origin.clone()], ..RestoreRequest::default() };
-    let code = match in_place(global, request, &args.when).await {
+    let code = match in_place(global, request, &args.when, &[]).await {
         // The ID of a backup is hexadecimal, so this name was meant as a snapshot's.
         Err(error) if origin.is_backup && !origin.snapshot.chars().all(|digit| digit.is_ascii_hexdigit()) => {
             return Err(error.hint(format!(
@@ -152,13 +152,15 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     Ok(code)
 }
 
-/// Restores volumes under their own names, and waits until their services run again.
+/// Restores volumes under their own names, and waits until their services run again. `shown` are the warnings that a plan
+/// has printed already.
 pub(in crate::cmd) async fn in_place(
     global: &Global,
     request: RestoreRequest,
     when: &When,
+    shown: &[String],
 ) -> Result<ExitCode, CommandError> {
-    let restore = Box::pin(restore_and_wait(global, request, when));
+    let restore = Box::pin(restore_and_wait(global, request, when, shown));
     if when.dry_run {
         return restore.await;
     }
@@ -177,6 +179,7 @@ async fn restore_and_wait(
     global: &Global,
     request: RestoreRequest,
     when: &When,
+    shown: &[String],
 ) -> Result<ExitCode, CommandError> {
     let is_of_stack = !request.stack.is_empty();
     let request = RestoreRequest {
@@ -186,7 +189,8 @@ async fn restore_and_wait(
         ..request
     };
     let undo = super::undo::Undo::prepare(global, true).await;
-    let restored = crate::cmd::backup::client(global).await?.restore(request).await?.into_inner();
+    let mut restored = crate::cmd::backup::client(global).await?.restore(request).await?.into_inner();
+    restored.warnings.retain(|warning| !shown.contains(warning));
     output::warnings(&restored.warnings);
     crate::cmd::backup::print(global, &restored.backups);
     if is_of_stack {

@@ -58,6 +58,16 @@ impl Undo {
         let entries: Vec<TrashEntry> = answers.into_iter().flatten().flatten().collect();
         let keys: Vec<&str> =
             names.iter().filter_map(|name| replaced(&entries, &self.known_keys, name)).collect();
+        for entry in entries.iter().filter(|entry| keys.contains(&entry.key.as_str())) {
+            if let Some(copy) = entry.volume.as_ref().filter(|volume| !volume.is_live) {
+                output::warnings(&[format!(
+                    "of volume {}, the trash has only a copy, which may lack the last writes; if its node returns, \
+                     `ctl status` names the data that it had",
+                    copy.name
+                )]);
+            }
+        }
+
         if !keys.is_empty() {
             let command = format!("ctl volume undelete {}", keys.join(" "));
             output::note(&format!("what was replaced stays in the trash for a day:  {command}"));

@@ -115,8 +115,12 @@ fn place<'a>(
 fn warning(state: &State, name: &str) -> Option<String> {
     let volume = state.volume(name).filter(|volume| !cluster::is_gone(state, volume))?;
     let holder = state.node(&volume.node()?).filter(|node| !node.is_ready())?;
-    Some(format!(
+    let mut warning = format!(
         "node {} is down, and may still run the tasks of volume {name}; what it has is set aside if it returns",
         holder.name
-    ))
+    );
+    if volume.copies.values().any(|copy| copy.is_wanted && !copy.snapshot.is_empty()) {
+        warning = format!("{warning}. Its copy may be newer than the backup: ctl volume failover {name}");
+    }
+    Some(warning)
 }
