@@ -122,6 +122,8 @@ fn undeleting_twice_does_not_replace_a_volume_by_its_copy() {
         }
         app.deploy(&copied);
         assert_eq!(app.rows(), "today");
+
+        super::owners::deploy_says(app, "app", &file("{}"), "volume app_data no longer has copies");
     });
 }
 

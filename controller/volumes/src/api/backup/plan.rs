@@ -86,6 +86,8 @@ impl Deploy<'_> {
         let mut warnings = Vec::new();
         let mut looks = Vec::new();
         for (name, mount) in &mounts {
+            warnings.extend(self.lost_copies(name, mount));
+
             let before = self.live.volume(name).and_then(|volume| protection::backup_of(self.live, volume));
             let Some(backup) = self.policy(name, mount) else {
                 warnings.extend(before.map(|before| {
@@ -107,6 +109,25 @@ impl Deploy<'_> {
             futures::stream::iter(looks).buffered(MAX_PARALLEL).try_collect().await?;
         warnings.extend(found.concat());
         Ok(warnings)
+    }
+
+    /// A warning if the file no longer asks for the copies that it gave a volume.
+    fn lost_copies(&self, name: &str, mount: &Mount) -> Option<String> {
+        let known = self.live.volume(name)?;
+        if known.options.copies == 0 || mount.volume.external {
+            return None;
+        }
+
+        let is_kept = if mount.is_of_cluster() {
+            Options::parse(&mount.volume.options).ok()?.copies != 0
+        } else {
+            // Options that were given by hand stay.
+            known.ownership.declared_by.is_empty()
+        };
+        if is_kept {
+            return None;
+        }
+        Some(format!("volume {name} no longer has copies, so it cannot fail over"))
     }
 
     /// The backup policy that a volume will have after the deploy, as [`protection::backup_of`] finds it.
