@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use container_spec::mount::backup::{Keys, ORDER_TAG, PASSWORD};
 use data_gate::{Act, Permit};
+use disk::{Level, Room};
 use serde::Deserialize;
 use tokio::io::AsyncReadExt as _;
 
@@ -212,13 +213,19 @@ impl Repository {
         Some(Path::new(&self.location)).filter(|path| path.is_absolute())
     }
 
+    /// restic takes a cache that it cannot write for a fault of the store, and retries for many minutes.
+    fn has_room_for_cache(&self) -> bool {
+        create_private(&self.cache).is_ok()
+            && !Room::on(&self.cache).is_ok_and(|room| room.is_below(Level::Full))
+    }
+
     /// A command line for [`Repository::start`] or [`Repository::run`].
     fn restic(&self) -> Result<Run, Error> {
         let mut run = sandbox()?.arg("--repo").arg(&self.location);
-        // On a full disk there may be no room for it.
-        run = match create_private(&self.cache) {
-            Ok(()) => run.writable(&self.cache, "/.cache").arg("--cache-dir=/.cache"),
-            Err(_) => run.arg("--no-cache"),
+        run = if self.has_room_for_cache() {
+            run.writable(&self.cache, "/.cache").arg("--cache-dir=/.cache")
+        } else {
+            run.arg("--no-cache")
         };
         if let Some(folder) = self.folder() {
             run = run.writable(folder, folder);

@@ -133,6 +133,31 @@ fn backups_follow_a_volume_through_a_rename_and_not_its_old_name() {
 }
 
 #[test]
+fn an_earlier_state_that_is_undeleted_beside_its_renamed_volume_has_backups_of_its_own() {
+    on_nodes(1, |app| {
+        app.write("keys", KEYS);
+        app.deploy(&file("{}"));
+        app.ctl(&format!("backup enable {}/store --secret-file keys --at 03:00", app.root().display()));
+        app.laptop.wait_for_success("backup create --stack app");
+        app.add_row("ruined");
+        app.ctl("backup restore --yes --stack app");
+        app.add_row("good");
+        app.ctl("stack rm app");
+        app.ctl("volume rename app_data shop_data");
+        app.ctl("deploy --yes -p shop");
+        let good = back_up(app, "shop_data");
+
+        app.ctl("volume undelete app_data");
+        assert_eq!(app.on_volume("n0", "app_data", "cat rows"), "ruined\n");
+        let ruined = back_up(app, "app_data");
+        for (volume, own, other) in [("shop_data", &good, &ruined), ("app_data", &ruined, &good)] {
+            let listed = app.ctl(&format!("backup ls --volume {volume}"));
+            assert!(listed.contains(own) && !listed.contains(other), "{listed}");
+        }
+    });
+}
+
+#[test]
 fn what_retention_deletes_is_an_event() {
     on_nodes(1, |app| {
         app.write("keys", KEYS);

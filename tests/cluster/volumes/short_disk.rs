@@ -95,6 +95,24 @@ fn the_manuals_way_to_restore_without_room_for_both_states_loses_no_write() {
 }
 
 #[test]
+fn a_node_whose_disk_is_full_still_backs_its_volumes_up() {
+    on_small_disk(1, |app, disk| {
+        app.write("keys", "RESTIC_PASSWORD=sesame");
+        app.deploy(&file(&format!("{{x-backup: {{to: {}/store, secret: keys}}}}", app.root().display())));
+        app.ctl("volume backup app_data");
+        app.add_row("today");
+
+        disk.fill(0);
+        let backup = app.ctl("volume backup app_data");
+        assert!(app.ctl("backup ls --volume app_data").contains(backup.trim()));
+
+        disk.free();
+        app.laptop.wait_for_success(&format!("backup restore --yes {}", backup.trim()));
+        assert_eq!(app.rows(), "today");
+    });
+}
+
+#[test]
 fn a_volume_that_is_full_to_the_last_inode_is_backed_up_and_restored() {
     on_nodes(1, |app| {
         app.write("keys", "RESTIC_PASSWORD=open-sesame");

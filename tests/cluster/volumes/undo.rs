@@ -124,6 +124,8 @@ fn undeleting_twice_does_not_replace_a_volume_by_its_copy() {
         assert_eq!(app.rows(), "today");
 
         super::owners::deploy_says(app, "app", &file("{}"), "volume app_data no longer has copies");
+        let in_memory = file("{driver_opts: {type: tmpfs, device: tmpfs}}");
+        super::owners::deploy_says(app, "app", &in_memory, "its `device` is ignored");
     });
 }
 

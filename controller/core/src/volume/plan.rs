@@ -153,7 +153,24 @@ pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<Stri
     for name in wanted.iter().filter(|name| !has_data(name)) {
         warnings.extend(earlier_data(state, name));
     }
+    for mount in specs.iter().flat_map(|spec| &spec.options.mounts) {
+        warnings.extend(ignored_device(state, mount));
+    }
     warnings.into_iter().collect()
+}
+
+/// A volume of the driver `cluster` stays what it is, also when a file comes to describe a share or a tmpfs by its name.
+fn ignored_device(state: &State, mount: &Mount) -> Option<String> {
+    let volume = state.cluster_volume(&mount.source)?;
+    if !volume.is_on_own_disk() || !mount.volume.options.contains_key("device") {
+        return None;
+    }
+
+    Some(format!(
+        "volume {} exists already on the disk of node {}, so its `device` is ignored and tasks keep writing there; \
+         to use the device, give the volume another name",
+        volume.name, volume.node_name
+    ))
 }
 
 /// For a volume that starts empty: where the data is that last had its name.

@@ -143,7 +143,7 @@ impl Deploy<'_> {
                 .and_then(|known| known.options.backup.clone()),
         };
         let is_elsewhere = mount.plugin().is_some()
-            || mount.volume.options.contains_key("device")
+            || (mount.volume.options.contains_key("device") && self.live.cluster_volume(name).is_none())
             || known.is_some_and(|known| !known.is_on_own_disk());
         let is_covered =
             !is_elsewhere && mount.volume.labels.get(OPT_OUT_LABEL).is_none_or(|value| value != "false");

@@ -39,11 +39,24 @@ pub(super) async fn replace(
         check_unclaimed(context, &state, &name).await?;
     }
     let mut volume = DiskVolume { name: name.clone(), ..source };
+    if has_other_name(&state, volume.id, &name) {
+        // Two volumes with one ID would take each other's backups for their own.
+        volume.id = 0;
+        volume.epoch = 0;
+    }
     volume.size = volume.size.or(state.volume(&request.from).and_then(|source| source.options.size));
     Ok(VolumeChange::Replace(vec![Replacement {
         volume,
         ..restore::replacement(&state, node, &name, request.from)
     }]))
+}
+
+/// Whether the volume with this ID was renamed since an entry of the trash got this name from it.
+fn has_other_name(state: &State, id: u64, name: &str) -> bool {
+    if let Some(volume) = state.volumes().find(|volume| volume.id == id) {
+        return volume.name != name;
+    }
+    state.protection().volume_backups.get(&id).is_some_and(|backups| backups.name != name)
 }
 
 /// Fails unless the tasks of a volume could run on data that this node has.
