@@ -150,6 +150,7 @@ fn commands_for_a_stack_leave_a_volume_alone_that_was_renamed_away_from_it() {
         app.laptop.wait_for_success("exec shop_db.1 touch /data/later");
         assert_eq!(app.ctl("volume undelete --stack app"), "app_data\n");
         app.ctl("exec shop_db.1 test -e /data/later");
+        app.refused("node drain n0", "shop_db will stop until the node is activated");
 
         assert_eq!(undo_of(app, "stack rm --volumes --force shop"), "volume undelete --stack shop");
         assert!(!app.ctl("volume ls --quiet").contains("shop_data"));

@@ -210,6 +210,16 @@ fn group_of<'a>(state: &'a State, name: &str) -> Result<Group<'a>, Status> {
     })
 }
 
+/// The services that use the data of this name on a node. Several stacks may have a record of it, also one that was removed.
+fn services_on_node(state: &State, name: &str, node: &NodeId) -> Vec<String> {
+    let records =
+        Vec::from_iter(state.locations().filter(|record| record.name == name && record.allows(node)));
+    if records.is_empty() {
+        return cluster::services_with(state, name);
+    }
+    records.into_iter().flat_map(|record| controller_core::volume::services_with(state, record)).collect()
+}
+
 /// The data of a node that services use, and what a drain would do with it.
 pub fn drain_forecast(state: &State, node: &str) -> Result<Vec<v1::StackVolume>, ApiError> {
     let node = find_node(state, node)?;
@@ -223,10 +233,7 @@ pub fn drain_forecast(state: &State, node: &str) -> Result<Vec<v1::StackVolume>,
         volumes.extend(group.names.iter().map(|name| v1::StackVolume {
             name: name.clone(),
             nodes: vec![node.name.clone()],
-            services: match state.locations().find(|record| record.name == *name && record.allows(&node.id)) {
-                Some(record) => controller_core::volume::services_with(state, record),
-                None => cluster::services_with(state, name),
-            },
+            services: services_on_node(state, name, &node.id),
             drain_target: target.as_ref().map(|target| target.name.clone()).unwrap_or_default(),
             drain_obstacle: target.as_ref().err().map(ToString::to_string).unwrap_or_default().to_string(),
             ..v1::StackVolume::default()

@@ -36,6 +36,8 @@ pub(crate) struct Catalog {
     lacks_latest: Option<String>,
     /// A repository that this node has to find, and that gave none of the backups that were made there.
     vanished: Option<String>,
+    /// When another volume's data last took this one's place, by an undelete or a rename.
+    replaced_at_ms: u64,
     /// Where it has looked, for messages.
     title: String,
     /// The caller has named a repository, and it is not the volume's own.
@@ -248,6 +250,7 @@ impl Catalog {
     /// since that rename, so it comes after what the volume had before.
     fn claim(&mut self, id: u64, places: &[BackupPlace]) {
         if let Some(replaced_at) = places.iter().filter_map(|place| place.inherited_at).max() {
+            self.replaced_at_ms = replaced_at.0;
             for backup in self.backups.iter_mut().filter(|backup| backup.volume_id == id) {
                 backup.is_of_replaced_data = backup.created_at_ms < replaced_at.0;
             }
@@ -294,6 +297,23 @@ impl Catalog {
             }
             refused(format!("{} {why}", self.title))
         })
+    }
+
+    /// A warning if no backup was made since another volume's data took this one's place. The cluster cannot tell whether that
+    /// was undone, and then the `latest` backup is of the data that was thrown away.
+    pub(crate) fn may_be_of_other_data(&self, volume: &str, latest: &v1::Snapshot) -> Option<String> {
+        if latest.created_at_ms >= self.replaced_at_ms || latest.is_of_replaced_data {
+            return None;
+        }
+
+        let replaced = self.backups.iter().rfind(|backup| backup.is_of_replaced_data)?;
+        Some(format!(
+            "backup {} is of the data that an undelete or a rename made volume {volume} at {}; if you have undone that, \
+             take the last one from before: ctl backup restore {volume}@{}",
+            latest.name,
+            choose::time(self.replaced_at_ms),
+            replaced.name
+        ))
     }
 
     /// What a node needs to fetch one of these backups for `volume`.
@@ -411,5 +431,6 @@ mod tests {
 
         let replaced = catalog.backups.iter().filter(|backup| backup.is_of_replaced_data);
         assert_eq!(Vec::from_iter(replaced.map(|backup| &backup.name)), ["b20"]);
+        assert!(catalog.may_be_of_other_data("v", &catalog.backups[1]).unwrap().ends_with("restore v@b20"));
     }
 }

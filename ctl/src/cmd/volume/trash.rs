@@ -106,11 +106,9 @@ pub(super) async fn undelete(global: &Global, args: UndeleteArgs) -> Result<Exit
     let mut all = search(global).await?;
     all.retain(|found| args.volumes.contains(&found.entry.key) || !is_leftover_copy(&found.entry, existing));
 
-    let is_meant = |volume: &DiskVolume, stack: &str| {
-        is_of_stack(volume, stack) && !has_left_stack(&volume.name, stack, existing)
-    };
-    let of_stack =
-        all.iter().filter(|found| args.stack.as_ref().is_some_and(|stack| is_meant(&found.volume, stack)));
+    let of_stack = all
+        .iter()
+        .filter(|found| args.stack.as_ref().is_some_and(|stack| is_of_stack(&found.volume, stack, existing)));
     let names: BTreeSet<&String> = of_stack.map(|found| &found.volume.name).chain(&args.volumes).collect();
     if names.is_empty() {
         let stack = args.stack.unwrap_or_default();
@@ -172,12 +170,6 @@ fn is_leftover_copy(entry: &TrashEntry, known: &[ClusterVolume]) -> bool {
         && known.iter().any(|volume| volume.created_at_ms == copy.id && !volume.is_lost)
 }
 
-/// Whether the volume that has this name now is not the stack's, whatever the labels of its earlier states say.
-fn has_left_stack(name: &str, stack: &str, known: &[ClusterVolume]) -> bool {
-    let Some(volume) = known.iter().find(|volume| volume.name == name) else { return false };
-    !volume.renamed_from.is_empty() || (!volume.owner.is_empty() && volume.owner != stack)
-}
-
 /// `--stack` undoes one command. The trash may also have what an earlier one replaced, of a volume that has been in use since.
 fn leave_out_earlier_entries(chosen: &mut Vec<&Found>, named: &[String], known: &[ClusterVolume]) {
     let Some(last) = chosen.iter().copied().max_by_key(|found| found.entry.removed_at_ms) else { return };
@@ -229,13 +221,20 @@ async fn check_none_is_left(global: &Global, stack: &str) -> Result<(), CommandE
     )))
 }
 
-/// Whether a volume was a stack's. One that was renamed for another stack still has the label of its first, so its name counts too.
-fn is_of_stack(volume: &DiskVolume, stack: &str) -> bool {
-    let Some(label) = volume.labels.get(STACK_LABEL) else { return false };
-    if label == stack {
-        return true;
+/// Whether an entry is of a stack's volume. While a volume has its name, the owner of that decides.
+///
+/// Otherwise its name counts besides its label: an imported volume has no label, and a renamed one that of its first stack.
+fn is_of_stack(volume: &DiskVolume, stack: &str, known: &[ClusterVolume]) -> bool {
+    let current = known.iter().find(|current| current.name == volume.name);
+    if let Some(current) = current.filter(|current| !current.owner.is_empty()) {
+        return current.owner == stack && current.renamed_from.is_empty();
     }
-    volume.name.starts_with(&format!("{stack}_")) && !volume.name.starts_with(&format!("{label}_"))
+
+    let has_prefix = |stack: &str| volume.name.starts_with(&format!("{stack}_"));
+    match volume.labels.get(STACK_LABEL) {
+        Some(label) => label == stack || (has_prefix(stack) && !has_prefix(label)),
+        None => current.is_none() && has_prefix(stack),
+    }
 }
 
 /// The index of the entry that `wanted` means: the one with that key, or the newest of the volume with that name.
@@ -294,9 +293,26 @@ mod tests {
             ..DiskVolume::default()
         };
 
-        assert!(is_of_stack(&volume("store_data", "shop"), "store"));
-        assert!(is_of_stack(&volume("postgres", "shop"), "shop"));
-        assert!(!is_of_stack(&volume("shop_eu_data", "shop_eu"), "shop"));
+        assert!(is_of_stack(&volume("store_data", "shop"), "store", &[]));
+        assert!(is_of_stack(&volume("postgres", "shop"), "shop", &[]));
+        assert!(!is_of_stack(&volume("shop_eu_data", "shop_eu"), "shop", &[]));
+    }
+
+    #[test]
+    fn an_imported_volume_is_its_stacks_without_a_label() {
+        let imported = DiskVolume { name: "shop_db".to_owned(), ..DiskVolume::default() };
+        let owned_by = |owner: &str| {
+            [ClusterVolume {
+                name: "shop_db".to_owned(),
+                owner: owner.to_owned(),
+                ..ClusterVolume::default()
+            }]
+        };
+
+        assert!(is_of_stack(&imported, "shop", &[]));
+        assert!(is_of_stack(&imported, "blog", &owned_by("blog")));
+        assert!(!is_of_stack(&imported, "shop", &owned_by("blog")));
+        assert!(!is_of_stack(&imported, "shop", &owned_by("")));
     }
 
     fn entry(key: &str, epoch: u64, origin: Origin) -> TrashEntry {

@@ -69,6 +69,7 @@ pub(super) async fn restore(
             && origins[index].snapshot.is_empty()
             && request.at_ms == 0
         {
+            warnings.extend(catalog.may_be_of_other_data(&origin.volume, &backup));
             warnings.extend(choose::newer_of_other_data(
                 &origin.volume,
                 &catalog.backups,
