@@ -131,8 +131,11 @@ fn a_volume_that_is_full_to_the_last_inode_is_backed_up_and_restored() {
                 assert_eq!(app.rows(), "monday");
             }
         }
+
+        // How many files still fit into the full volume varies from run to run.
+        let content = "cd /data; cat rows; ls | md5sum; wc -c large*";
         app.ctl("backup restore --yes --volume app_data --as beside");
-        assert_eq!(app.on_volume("n0", "beside", "cat rows; ls large2"), "monday\nlarge2\n");
+        assert_eq!(app.on_volume("n0", "beside", content), app.sh("app_db.1", content));
     });
 }
 
