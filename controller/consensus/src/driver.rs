@@ -38,7 +38,7 @@ mod member;
 mod propose;
 mod read;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use raft::eraftpb::{Entry, HardState, Message, MessageType};
@@ -79,6 +79,8 @@ pub struct Consensus {
     reads: read::Reads,
     /// The largest id that was ever seen in the group. Ids are not reused: who is below and no member was removed.
     newest: u64,
+    /// The members that sent a message within the last election timeout, each with the ticks since then.
+    heard: BTreeMap<u64, usize>,
 }
 
 impl std::fmt::Debug for Consensus {
@@ -130,6 +132,7 @@ impl Consensus {
             unsent: Vec::new(),
             reads: read::Reads::default(),
             newest,
+            heard: BTreeMap::new(),
         })
     }
 
@@ -188,6 +191,7 @@ impl Consensus {
             }
             RaftInput::Tick => {
                 self.raw.tick();
+                self.forget_silent_members();
             }
             RaftInput::Message(bytes) => self.message(&bytes),
             RaftInput::Propose(proposals) => self.propose(proposals, out),
@@ -226,6 +230,7 @@ impl Consensus {
                 "dropped a heartbeat beyond this log: have entries been lost here?"
             );
         }
+        self.heard.insert(from, 0);
         if let Err(error) = self.raw.step(message) {
             tracing::debug!(from, %error, "raft refused a message");
         }

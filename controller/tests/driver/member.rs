@@ -101,6 +101,32 @@ fn the_last_voter_leads_after_a_crash_that_follows_the_removal_of_the_other() {
     assert_eq!(world.leader(), Some(leader));
 }
 
+fn is_active(world: &mut World, leader: u64, id: u64) -> bool {
+    let members = world.voter(leader).driver.as_ref().expect("runs").members();
+    members.iter().any(|member| member.id == id && member.active)
+}
+
+#[test]
+fn a_member_that_answers_late_stays_active_and_a_dead_one_does_not() {
+    let (mut world, leader) = group();
+    let slow = leader % 3 + 1;
+
+    // It is silent for five ticks of every seven, so that its silences meet every part of the leader's rounds.
+    for tick in 0..140 {
+        if tick % 7 < 5 {
+            world.isolated.insert(slow);
+        } else {
+            world.isolated.clear();
+        }
+        world.run(1);
+        assert!(is_active(&mut world, leader, slow), "at tick {tick}");
+    }
+
+    world.crash(slow);
+    world.run(10);
+    assert!(!is_active(&mut world, leader, slow));
+}
+
 #[test]
 fn who_was_removed_cannot_disturb_the_group() {
     let (mut world, leader) = group();

@@ -24,11 +24,21 @@ impl Consensus {
             id,
             voter: voters.contains(id),
             matched: progress.matched,
-            active: id == own || progress.recent_active,
+            // Raft clears its own flag once in each election timeout, until the member's next answer.
+            active: id == own || progress.recent_active || self.heard.contains_key(&id),
         };
         let mut members: Vec<_> = self.raw.raft.prs().iter().map(member).collect();
         members.sort_by_key(|member| member.id);
         members
+    }
+
+    /// Counts one tick of silence for each member that was heard from.
+    pub(super) fn forget_silent_members(&mut self) {
+        for ticks in self.heard.values_mut() {
+            *ticks += 1;
+        }
+        let timeout = self.raw.raft.election_timeout();
+        self.heard.retain(|_, ticks| *ticks < timeout);
     }
 
     /// Proposes a change, unless it would leave nobody who votes.

@@ -64,8 +64,8 @@ async fn perform(context: &Context, step: Step) {
     let outcome = match step {
         Step::Change(change) => {
             let changed = context.store.change_members(change).await;
-            // The commit index reaches the disk only with the next entry. Without one, a restart would undo the change, and
-            // the last of two voters would wait for ever for the vote of the one that was removed.
+            // A controller of an older release writes the commit index only with the next entry. Without one, it would
+            // forget the change in a restart.
             describe(context, context.store.status().id).await;
             changed
         }
