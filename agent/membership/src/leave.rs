@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::v1::SetNodeRoleRequest;
 use proto::v1::swarm_client::SwarmClient;
 use tokio::time::{sleep, timeout};
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::{info, warn};
 
 use super::Shared;
@@ -14,6 +14,7 @@ use super::service::{connect, failed};
 /// For the other managers to go on without this one.
 const DEMOTE_TIMEOUT: Duration = Duration::from_secs(12);
 const POLL: Duration = Duration::from_millis(25);
+const RETRY: Duration = Duration::from_millis(250);
 
 impl Shared {
     pub(super) async fn leave(&self, force: bool) -> Result<(), Status> {
@@ -46,22 +47,35 @@ impl Shared {
         Ok(())
     }
 
-    /// Takes this manager out of the quorum, if the others answer.
+    /// Takes this manager out of the quorum, if the others answer. A failure may only mean that one of them is slow or
+    /// that they are electing a leader, so the request is repeated.
     pub(super) async fn step_down(&self) {
-        let late = |_| Err(Status::unavailable("no answer"));
-        if let Err(status) = timeout(DEMOTE_TIMEOUT, self.demote()).await.unwrap_or_else(late) {
-            warn!(error = status.message(), "the cluster still counts this node as a manager");
+        let mut problem = "no answer".to_owned();
+        let stepping_down = async {
+            while let Err(status) = self.demote().await {
+                // Only a worker is denied: an earlier request worked, although its answer was lost.
+                if status.code() == Code::PermissionDenied {
+                    break;
+                }
+                status.message().clone_into(&mut problem);
+                sleep(RETRY).await;
+            }
+
+            // The controller's vote may be needed until it has learnt of its removal and exited.
+            while self.controller.pid().is_some() && !self.controller.is_locked() {
+                sleep(POLL).await;
+            }
+        };
+
+        if timeout(DEMOTE_TIMEOUT, stepping_down).await.is_err() {
+            warn!(error = problem, "the cluster still counts this node as a manager");
         }
     }
 
-    /// Also waits until the controller has learnt of it and exited: until then its vote may be needed.
     async fn demote(&self) -> Result<(), Status> {
         let Some(identity) = self.parts.store.load().map_err(failed)? else { return Ok(()) };
         let request = SetNodeRoleRequest { node: identity.node_id.clone(), manager: false, controller: 0 };
         SwarmClient::new(connect(&identity).await?).set_node_role(request).await?;
-        while self.controller.pid().is_some() && !self.controller.is_locked() {
-            sleep(POLL).await;
-        }
         Ok(())
     }
 

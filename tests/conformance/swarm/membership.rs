@@ -1,6 +1,7 @@
 //! `docker swarm`, `docker node promote` and `ctl cluster` on agents that start alone.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use itest::host::{Host, Lan};
 use itest::processes::{kill, processes_of};
@@ -163,6 +164,33 @@ fn three_hosts_form_a_swarm_and_change_their_managers() {
     one.agent.start_again();
     one.awaits_no_controller();
     one.awaits(STATE, "active,false,");
+}
+
+#[test]
+fn a_manager_that_leaves_by_force_while_another_is_slow_gives_up_its_vote() {
+    let lan = Lan::new();
+    let hosts = ["one", "two", "three"].map(|name| lan.host(name));
+    let dir = scratch();
+    let one = Machine::start(&hosts[0], dir.path(), "one");
+    let two = Machine::start(&hosts[1], dir.path(), "two");
+    let three = Machine::start(&hosts[2], dir.path(), "three");
+
+    one.docker.line("swarm init --advertise-addr 192.0.2.1");
+    let as_manager = join_line(&one.docker.line("swarm join-token manager"));
+    two.docker.line(&as_manager);
+    three.docker.line(&as_manager);
+
+    // The leader refuses to demote the second manager for as long as the third is silent.
+    let slow = three.controller().expect("it is a manager");
+    kill(slow, "STOP");
+    one.awaits("node inspect --format {{.ManagerStatus.Reachability}} three", "unreachable");
+    std::thread::scope(|threads| {
+        threads.spawn(|| two.docker.line("swarm leave --force"));
+        std::thread::sleep(Duration::from_secs(2));
+        kill(slow, "CONT");
+    });
+
+    assert_eq!(one.docker.line("node ls --filter role=manager --format {{.Hostname}}"), "one\nthree");
 }
 
 #[test]
