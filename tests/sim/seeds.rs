@@ -123,6 +123,13 @@ fn a_move_does_not_wait_for_a_job_on_another_node() {
     assert!(output.status.success(), "{}", text(&output));
 }
 
+/// In this run a node is drained, deletes its copy, and is to have one again when the volume's node is lost.
+#[test]
+fn a_volume_does_not_fail_over_to_a_deleted_copy() {
+    let output = sim(&["1", "542015404"]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
 /// In this run an agent registers while the removal of its node waits for a slow disk.
 #[test]
 fn a_node_that_is_removed_during_its_session_ends_its_tasks() {

@@ -44,8 +44,8 @@ const SYNCED: &str = "synced";
 /// The state of a copy that is kept from round to round.
 #[derive(Default)]
 pub(crate) struct Puller {
-    /// For which volume and epoch.
-    of: (u64, u64),
+    /// For which volume, epoch and copy number.
+    of: (u64, u64, u64),
     client: Option<Client>,
     mirrors: BTreeMap<String, Mirror>,
     /// The last round of a copy began then.
@@ -87,8 +87,9 @@ impl ClusterVolumes {
             // It may become the first without a change of its own.
             return Some(FAILED_RETRY);
         }
-        if puller.of != (assigned.id, assigned.epoch) {
-            *puller = Puller { of: (assigned.id, assigned.epoch), ..Puller::default() };
+        let of = (assigned.id, assigned.epoch, assigned.copy_number);
+        if puller.of != of {
+            *puller = Puller { of, ..Puller::default() };
         }
         let turn = async {
             match &assigned.r#move {

@@ -164,7 +164,10 @@ pub fn admits(held: &VolumeAssignment, caller: &str, claim: &VolumeClaim) -> boo
 
 /// Whether two assignments give a node the same part in the same volume.
 pub fn is_same_part(one: &VolumeAssignment, other: &VolumeAssignment) -> bool {
-    one.id == other.id && one.epoch == other.epoch && one.role == other.role
+    one.id == other.id
+        && one.epoch == other.epoch
+        && one.role == other.role
+        && one.copy_number == other.copy_number
 }
 
 /// Whether a transfer that began with the assignment `was` may go on.

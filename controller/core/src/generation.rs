@@ -34,7 +34,7 @@ pub const GIT: u32 = 17;
 pub const LASTING_RECORDS: u32 = 18;
 
 /// The first generation in which only the leader ends a pause of retention, after a day that it has counted. It also
-/// remembers the former name of a renamed volume.
+/// remembers the former name of a renamed volume, and numbers the copies of volumes.
 pub const COUNTED_PAUSES: u32 = 19;
 
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it

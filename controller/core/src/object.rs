@@ -48,3 +48,8 @@ pub use self::task::{Attempts, Desired, RoutePorts, Task, TaskSpec, TaskState};
 pub use self::token::{Role, Token};
 pub use self::user::{ADMIN, Quota, RoleError, User, UserRole};
 pub use self::volume::Volume;
+
+/// For serde: a number that is 0 is not written, so that the stored form of earlier generations stays the same.
+pub(crate) fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
+}

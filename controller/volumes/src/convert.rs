@@ -150,6 +150,7 @@ fn assignment(state: &State, volume: &Volume, node: &NodeId) -> Option<v1::Volum
         volume_assignment::Role::Remove
     });
     told.handed_over_epoch = copy.handed_over;
+    told.copy_number = copy.number;
     told.snapshot.clone_from(&copy.snapshot);
     told.error.clone_from(&copy.error);
     told.copy_interval_ms = if copy.is_wanted { milliseconds(volume.options.every) } else { 0 };
@@ -275,11 +276,14 @@ pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport
             labels,
             is_elsewhere,
             repository,
+            copy_number,
             ..
         } = report;
         let news = match kind {
             Kind::Held => VolumeNews::Held { revision },
-            Kind::Copied => VolumeNews::Copied { snapshot, age: Duration::from_millis(age_ms) },
+            Kind::Copied => {
+                VolumeNews::Copied { snapshot, age: Duration::from_millis(age_ms), number: copy_number }
+            }
             Kind::Missing => VolumeNews::Missing,
             Kind::Described => {
                 VolumeNews::Described { labels: super::inventory::labels(labels), is_elsewhere }

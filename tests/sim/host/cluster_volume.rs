@@ -63,6 +63,7 @@ pub(super) fn report(assigned: &VolumeAssignment, kind: Kind) -> VolumeReport {
         kind: kind.into(),
         revision: assigned.revision,
         attempt: assigned.r#move.as_ref().map_or(0, |moving| moving.attempt),
+        copy_number: assigned.copy_number,
         ..VolumeReport::default()
     }
 }

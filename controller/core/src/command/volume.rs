@@ -195,6 +195,9 @@ pub enum VolumeNews {
         snapshot: String,
         /// How long ago that was the current state.
         age: Duration,
+        /// The [`crate::object::volume::VolumeCopy::number`] that the node was told; 0 from an older agent.
+        #[serde(default, skip_serializing_if = "crate::object::is_zero")]
+        number: u64,
     },
     /// The node has no data of it any more.
     Cleaned,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use container_spec::architecture;
 use serde::{Deserialize, Serialize};
 
+use super::is_zero;
 use crate::generation::{self, COMPOSE};
 use crate::ids::NodeId;
 use crate::object::{Controller, NetworkAddress};
@@ -115,10 +116,6 @@ const DEFAULT_MAX_TASKS: u32 = 2_000;
 
 /// A disk that has no room for another task.
 pub const DISK_FULL: u8 = 100;
-
-fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
-    *number == T::default()
-}
 
 /// A host of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -52,7 +52,7 @@ pub struct Volume {
     /// Data of earlier epochs was removed or replaced. Nodes move it to their trash instead of deleting it.
     pub trash_before_epoch: u64,
 
-    /// Numbers the attempts of moves and failovers, so that a late message about one does not count for the next.
+    /// Numbers copies and the attempts of moves and failovers, so that a late message about one does not count for the next.
     pub serial: u64,
     pub move_failure: Option<MoveFailure>,
     pub last_failover: Option<LastFailover>,
@@ -163,6 +163,9 @@ pub struct VolumeCopy {
     pub error: String,
     /// The node had the live data in this epoch, and may give that data up. With 0, it sets any live data aside instead.
     pub handed_over: u64,
+    /// Tells this copy from one that the node had before, and may have deleted. From [`Volume::serial`], since generation 19.
+    #[serde(skip_serializing_if = "super::is_zero")]
+    pub number: u64,
 }
 
 impl VolumeCopy {

@@ -279,7 +279,23 @@ fn place_copies(state: &mut State, name: &str, group: &[String], nodes: &[NodeId
             *copy = VolumeCopy::unwanted(copy.handed_over);
         }
     }
+    number_new_copies(state, &mut volume);
     state.put_volume(volume);
+}
+
+/// A node deletes a copy that is dropped. If it is wanted there again, the new number keeps a late report about the deleted
+/// one from counting.
+fn number_new_copies(state: &State, volume: &mut Volume) {
+    if !state.records(COUNTED_PAUSES) {
+        return;
+    }
+
+    for copy in volume.copies.values_mut() {
+        if copy.is_wanted && copy.number == 0 {
+            volume.serial += 1;
+            copy.number = volume.serial;
+        }
+    }
 }
 
 /// Begins a volume's next epoch with a transition that gives it another node or other data. `left` is what the old node has
@@ -329,6 +345,7 @@ fn change_node(
         volume.other_disks.outdated.remove(&node);
         protection::needs_no_restore(state, &volume.name);
     }
+    number_new_copies(state, &mut volume);
 
     let nodes = BTreeMap::from([(volume.pinned_node(), volume.node_name.clone())]);
     for location in locations {

@@ -7,7 +7,8 @@ use container_spec::task::{SLOT_LABEL, STACK_LABEL};
 use data_gate::volumes::MissingVolume;
 
 use super::{
-    LiveData, change_node, create, find, forget, locations_of, moves, outdate_copies, refuse, retire,
+    LiveData, change_node, create, find, forget, locations_of, moves, number_new_copies, outdate_copies,
+    refuse, retire,
 };
 use crate::ids::NodeId;
 use crate::object::protection::DiskVolume;
@@ -190,6 +191,7 @@ fn learn_copy(
     let copy = volume.copies.entry(node).or_default();
     if may_be_all_that_is_left {
         copy.is_wanted = true;
+        number_new_copies(state, &mut volume);
     }
     state.put_volume(volume);
     Ok(())

@@ -104,10 +104,14 @@ fn from_other_node(volume: &mut Volume, node: NodeId, report: &VolumeReport, at:
     let is_move_target = volume.moving().is_some_and(|transfer| transfer.to == node);
     let Some(copy) = volume.copies.get_mut(&node) else { return };
     match &report.news {
+        // The report is about an earlier copy, which the node may have deleted since.
+        VolumeNews::Copied { number, .. } if *number != 0 && *number != copy.number => {}
         VolumeNews::Copied { .. } | VolumeNews::Cleaned if !report.error.is_empty() => {
             copy.error.clone_from(&report.error);
         }
-        VolumeNews::Copied { snapshot, age } if copy.is_wanted => update_copy(copy, snapshot, at.minus(*age)),
+        VolumeNews::Copied { snapshot, age, .. } if copy.is_wanted => {
+            update_copy(copy, snapshot, at.minus(*age))
+        }
         VolumeNews::Cleaned if !copy.is_wanted && !is_move_target => {
             volume.copies.remove(&node);
         }

@@ -192,7 +192,7 @@ fn after_a_failover_the_old_node_sets_its_data_aside() {
     let mut fixture = Fixture::new();
     let Fixture { one, two, .. } = fixture;
     fixture.change(VolumeChange::PlaceCopies { name: "db".into(), group: Vec::new(), nodes: vec![two] });
-    fixture.report(two, VolumeNews::Copied { snapshot: "1".into(), age: Duration::ZERO });
+    fixture.report(two, VolumeNews::Copied { snapshot: "1".into(), age: Duration::ZERO, number: 0 });
     let mut failing = fixture.db();
     failing.error = "input/output error".into();
     fixture.state.put_volume(failing);
@@ -203,6 +203,26 @@ fn after_a_failover_the_old_node_sets_its_data_aside() {
 
     assert_eq!((fixture.db().node(), fixture.db().copies[&one].handed_over), (Some(two), 0));
     assert_eq!(fixture.last_undo(), Some("ctl volume rename --replace --node one db.kept-5-1 db"));
+}
+
+#[test]
+fn a_late_report_about_a_deleted_copy_does_not_count_for_the_next_one_on_its_node() {
+    let mut fixture = Fixture::new();
+    let two = fixture.two;
+    let place = |nodes| VolumeChange::PlaceCopies { name: "db".into(), group: Vec::new(), nodes };
+    let copied = |number| VolumeNews::Copied { snapshot: "1".into(), age: Duration::ZERO, number };
+
+    fixture.change(place(vec![two]));
+    let deleted = fixture.db().copies[&two].number;
+    fixture.change(place(Vec::new()));
+    fixture.report(two, VolumeNews::Cleaned);
+    fixture.change(place(vec![two]));
+
+    fixture.report(two, copied(deleted));
+    assert_eq!(fixture.db().copies[&two].snapshot, "");
+
+    fixture.report(two, copied(fixture.db().copies[&two].number));
+    assert_eq!(fixture.db().copies[&two].snapshot, "1");
 }
 
 #[test]
