@@ -110,7 +110,7 @@ fn from_other_node(volume: &mut Volume, node: NodeId, report: &VolumeReport, at:
             copy.error.clone_from(&report.error);
         }
         VolumeNews::Copied { snapshot, age, .. } if copy.is_wanted => {
-            update_copy(copy, snapshot, at.minus(*age))
+            update_copy(copy, snapshot, at.minus(*age));
         }
         VolumeNews::Cleaned if !copy.is_wanted && !is_move_target => {
             volume.copies.remove(&node);
