@@ -45,26 +45,40 @@ fn per_life(calls: &Calls) -> u64 {
 }
 
 /// Calls of programs while `ctl` makes containers live and die, one after the other, and for how long they were counted.
-fn count(host: &Host, solo: &Solo<'_>, programs: &[u32], command: &[&str]) -> (Calls, Duration) {
+fn count(host: &Host, solo: &Solo<'_>, programs: &[u32], image: &str) -> (Calls, Duration) {
     // What is done once, and the networks in stock.
-    for _ in 0..4 {
-        solo.ctl(command);
-    }
-    let is_stocked = || match networks(host, solo) {
-        // A namespace and an interface for each of four.
-        found if found.len() == 8 => Ok(()),
-        found => Err(format!("{found:?}")),
-    };
-    wait::closely("the pool is full", SOON, is_stocked);
+    let removed = run_and_remove(solo, image, 4);
+    wait::closely("the pool is full", SOON, || is_stocked(host, solo, &removed));
+
     let begun = Instant::now();
     let attached = Attached::to(solo.root(), programs);
-    for _ in 0..LIVES {
-        solo.ctl(command);
-    }
+    let removed = run_and_remove(solo, image, LIVES);
+
     // What is removed after the answer belongs to the life.
-    wait::closely("the pool is full again", SOON, is_stocked);
+    wait::closely("the pool is full again", SOON, || is_stocked(host, solo, &removed));
     std::thread::sleep(Duration::from_millis(300));
     (attached.end(), begun.elapsed())
+}
+
+/// Runs so many throw-away containers, one after the other, and returns their IDs.
+fn run_and_remove(solo: &Solo<'_>, image: &str, containers: u64) -> Vec<String> {
+    let dir = scratch();
+    let mut ids = Vec::new();
+    for number in 0..containers {
+        let cidfile = dir.path().join(number.to_string());
+        solo.ctl(&["container", "run", "--rm", "--cidfile", cidfile.to_str().unwrap(), image, "/bin/true"]);
+        ids.push(std::fs::read_to_string(cidfile).unwrap().trim().to_owned());
+    }
+    ids
+}
+
+/// Whether the pool has its four networks. That of a removed container stays for a moment, and is none of them.
+fn is_stocked(host: &Host, solo: &Solo<'_>, removed: &[String]) -> Result<(), String> {
+    let found = networks(host, solo);
+    let has_leftover = removed.iter().any(|id| found.contains(&format!("netns {id}")));
+
+    // A namespace and an interface each.
+    if found.len() == 8 && !has_leftover { Ok(()) } else { Err(format!("{found:?}")) }
 }
 
 #[test]
@@ -75,10 +89,9 @@ fn a_throw_away_container_costs_one_clone_one_exec_and_no_wait_for_the_disk() {
     registry.push("speed", "1", &image::busybox(&["true"]));
     let solo = Solo::start_with(&host, dir.path(), &["--network-pool", "4"]);
     let image = format!("{ADDRESS}/speed:1");
-    let command = ["container", "run", "--rm", &image, "/bin/true"];
 
-    let (keeper, _) = count(&host, &solo, &[solo.keeper_pid()], &command);
-    let (all, counted_for) = count(&host, &solo, &[solo.agent_pid(), solo.keeper_pid()], &command);
+    let (keeper, _) = count(&host, &solo, &[solo.keeper_pid()], &image);
+    let (all, counted_for) = count(&host, &solo, &[solo.agent_pid(), solo.keeper_pid()], &image);
     let half_seconds = u64::try_from(counted_for.as_millis() / 500 + 1).expect("a test is short");
     println!("keeper {}: {keeper:?}\nall {}: {all:?}", per_life(&keeper), per_life(&all));
     assert!(per_life(&keeper) > 100, "strace saw too little: {keeper:?}");
