@@ -177,7 +177,8 @@ async fn the_access_log_has_one_json_line_for_each_request() {
     assert_eq!(logged(2).await["status"], 499);
     router.change(|config| config.routes = vec![route(&[task])]).await;
 
-    std::fs::File::options().write(true).open(&path).unwrap().set_len(64 << 20).unwrap();
+    // One byte below the limit: the router may not yet have checked the size after the last entry.
+    std::fs::File::options().write(true).open(&path).unwrap().set_len((64 << 20) - 1).unwrap();
     router.curl(&["http://shop.test/name"]).await;
     eventually("the log is rotated", async || path.with_added_extension("1").exists()).await;
     router.curl(&["http://other.test/"]).await;
