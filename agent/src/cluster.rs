@@ -139,6 +139,7 @@ impl Cluster {
         };
         let session = Session {
             renew: Arc::clone(&told),
+            reconnect: Arc::default(),
             identity: current.clone(),
             node: self.node,
             duties,
@@ -151,7 +152,8 @@ impl Cluster {
         let controllers =
             renew::follow_controllers(identity.clone(), self.store.clone(), session.link.subscribe());
         let controllers = self.stop.clone().run_until_cancelled_owned(controllers);
-        let renewal = renew::run(identity, self.store, again, told, self.stop.clone());
+        let renewal =
+            renew::run(identity, self.store, again, told, Arc::clone(&session.reconnect), self.stop.clone());
         let renewal = self.stop.clone().run_until_cancelled_owned(Box::pin(renewal));
         // When the agent ends, these two end by themselves, in good order.
         let left = || async {

@@ -171,7 +171,7 @@ async fn serve(
     let publisher = Publisher::new(engine.clone());
     let neighbours = fetcher.neighbours().clone();
     let volumes = ClusterVolumes::new(engine.clone(), fetcher.clone());
-    let fabric = Fabric::open(engine.clone(), publisher.clone(), &config.overlay()).await;
+    let fabric = Fabric::open_unless_moved(engine.clone(), publisher.clone(), &config.overlay()).await;
     let world = Containers::new(
         engine.clone(),
         fetcher.clone(),

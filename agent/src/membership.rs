@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use tracing::warn;
 
 use crate::cluster::Cluster;
@@ -114,6 +115,18 @@ impl Features for ClusterFeatures {
             if let Err(error) = network.filter(|filter| filter.set_control_ports(&[])).await {
                 warn!(error = describe(&error), "the cluster's ports stay closed to containers");
             }
+        })
+    }
+
+    fn disown_volumes(&self) -> BoxFuture<'_, Result<(), Status>> {
+        Box::pin(async {
+            let disowned = self.parts.api.volumes.disown_all().await;
+            disowned.map_err(|error| {
+                Status::internal(format!(
+                    "cannot make the volumes this host's own: {}; run the command again",
+                    describe(&error)
+                ))
+            })
         })
     }
 }

@@ -81,7 +81,7 @@ pub struct Recover {
     /// Which controller is to go on.
     #[command(flatten)]
     pub place: Place,
-    /// File containing the unlock key, if the cluster has autolock enabled
+    /// File containing the unlock key, or - for standard input, if the cluster has autolock enabled
     #[arg(long, value_name = "FILE")]
     pub unlock_key_file: Option<PathBuf>,
 }
@@ -95,7 +95,7 @@ pub struct Restore {
     /// File containing the backup's passphrase; with --secret-file, the password that it had before `ctl backup password`
     #[arg(long, value_name = "FILE", required_unless_present = "secret_file")]
     pub passphrase_file: Option<PathBuf>,
-    /// The secret file of `ctl backup enable`: restore the whole cluster, with its images and volumes, for new hosts
+    /// The secret file of `ctl backup enable`: restore the whole cluster, with its images and volumes
     #[arg(long, value_name = "FILE")]
     pub secret_file: Option<PathBuf>,
     /// With --secret-file: restore this backup instead of the latest; --dry-run lists them
@@ -104,6 +104,16 @@ pub struct Restore {
     /// With --secret-file: read and check all that a restore needs, and change nothing
     #[arg(long, requires = "secret_file")]
     pub dry_run: bool,
+    /// With --secret-file: restore a copy that leaves the old cluster and its backups alone, and sends no alerts
+    #[arg(long, requires = "secret_file")]
+    pub rehearse: bool,
+    /// With --secret-file: give up no old node by itself, but wait for it or for `ctl node add --replace`; and fail if the
+    /// old cluster answers
+    #[arg(long, requires = "secret_file", conflicts_with = "rehearse")]
+    pub wait_for_hosts: bool,
+    /// For agents: write the message RestorePlan to standard output, and change nothing
+    #[arg(long, hide = true, requires = "secret_file")]
+    pub plan: bool,
     /// Succeed without changes if the data directory already contains a cluster; for deployments that run
     /// restore before every start
     #[arg(long)]

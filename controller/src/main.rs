@@ -39,6 +39,7 @@ use controller_consensus::store::{ProposeError, Store};
 use controller_consensus::{
     EngineLog, LogError, OpenError, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
 };
+use controller_core::object::recovery::Mode;
 use controller_core::object::underlay;
 use controller_core::{ClusterId, Command, NetworkPools, Release, State};
 use controller_membership::group;
@@ -49,6 +50,7 @@ use controller_monitoring::health;
 use controller_overlay::ingress::ensure_ingress;
 use controller_services::leader;
 use futures::future::OptionFuture;
+use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -103,7 +105,7 @@ async fn perform(cli: Cli, begun: Instant) -> anyhow::Result<()> {
             return Ok(());
         }
         Some(Begin::Unlock(place)) => return Ok(unlock::bring(&place.data_dir).await?),
-        Some(Begin::Restore(wanted)) => return restore(&wanted),
+        Some(Begin::Restore(wanted)) => return Box::pin(restore(&wanted)).await,
     };
     let telemetry = telemetry::start();
     let stop = Box::pin(shutdown::listen(config.exit_with_stdin).context("cannot install signal handlers")?);
@@ -113,7 +115,7 @@ async fn perform(cli: Cli, begun: Instant) -> anyhow::Result<()> {
     outcome
 }
 
-fn restore(wanted: &Restore) -> anyhow::Result<()> {
+async fn restore(wanted: &Restore) -> anyhow::Result<()> {
     let directory = &wanted.place.data_dir;
     let read = |path: &std::path::PathBuf| {
         std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
@@ -127,9 +129,21 @@ fn restore(wanted: &Restore) -> anyhow::Result<()> {
     if wanted.dry_run {
         return Ok(source()?.verify(|line| eprintln!("{line}"))?);
     }
+    if wanted.plan {
+        let plan = recovery::plan(&source()?, wanted.rehearse).await?;
+        return Ok(io::Write::write_all(&mut io::stdout(), &plan.encode_to_vec())?);
+    }
+
+    let mode = if wanted.rehearse {
+        Mode::Rehearsal
+    } else if wanted.wait_for_hosts {
+        Mode::WaitForHosts
+    } else {
+        Mode::NewHosts
+    };
     let _held = DataDir::hold(directory)?;
     let restored = match wanted.secret_file {
-        Some(_) => recovery::restore_on_new_hosts(directory, source),
+        Some(_) => recovery::restore_cluster(directory, mode, source).await,
         None => recovery::restore(directory, &wanted.file, passphrase.unwrap_or_default()),
     };
     match restored {
@@ -147,6 +161,14 @@ fn print_recovered(kept: &Recovered) {
     eprintln!("this is now controller {} and the only one; start it, then let others join", kept.number);
     if !kept.hosts.is_empty() {
         eprintln!("images and volumes are restored as new hosts join; name them {}", kept.hosts.join(", "));
+    }
+    if let Some(running) = kept.running.first() {
+        eprintln!(
+            "the old cluster still runs: {running} answers. So this one is a rehearsal, which writes nothing outside"
+        );
+        eprintln!("to make it the real one, switch the old one off and run: ctl cluster take-over");
+    } else if !kept.hosts.is_empty() {
+        eprintln!("old hosts that are alive reconnect by themselves, and keep their tasks and volumes");
     }
 }
 

@@ -118,6 +118,7 @@ pub async fn serve(
     let nodes = NodeClients::new(tls::client_config(&ca, Arc::clone(&certificate))?, ca.cluster_id());
     let controllers = nodes.another(None);
     let nodes = nodes.another(Some(store.clone()));
+    let absent_nodes = nodes.with_tls(tls::client_config_for_absent_nodes(&ca, Arc::clone(&certificate))?);
     let server_config = tls::server_config(&ca, Arc::clone(&certificate))?;
     let incoming = tls::incoming(listener, server_config, ca.clone(), limits);
     let (close, closing) = watch::channel(false);
@@ -145,12 +146,14 @@ pub async fn serve(
         ids: ids.clone(),
         nodes: nodes.clone(),
         backup_lock: Arc::default(),
+        state_backup_error: Arc::default(),
     };
     let overlay = controller_overlay::Context {
         store: store.clone(),
         ids: ids.clone(),
         pools: pools.clone(),
         nodes: nodes.clone(),
+        absent_nodes,
         own: own.clone(),
         observations: observations.clone(),
     };
@@ -183,13 +186,19 @@ pub async fn serve(
         controllers: controllers.clone(),
         signals: Arc::default(),
     };
+    let clones = controller_dispatch::Clones::default();
     let monitoring = controller_monitoring::Context {
         store: store.clone(),
         ca: ca.clone(),
         nodes: nodes.clone(),
         controllers: controllers.clone(),
         observations: observations.clone(),
-        observers: vec![Arc::new(services.clone()), Arc::new(git.clone())],
+        observers: vec![
+            Arc::new(services.clone()),
+            Arc::new(git.clone()),
+            Arc::new(volumes.clone()),
+            Arc::new(clones.clone()),
+        ],
         usage: Usage::open(&history_dir.join("usage")),
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
@@ -201,6 +210,7 @@ pub async fn serve(
         nodes: nodes.clone(),
         leader: leader.clone(),
         observations: observations.clone(),
+        clones,
         challenges: challenges.clone(),
         usage: monitoring.usage.clone(),
         volumes: volumes.clone(),
@@ -212,6 +222,7 @@ pub async fn serve(
         ids: ids.clone(),
         nodes: nodes.clone(),
         controllers: controllers.clone(),
+        observations: observations.clone(),
         closing: closing.clone(),
     };
 
@@ -233,7 +244,8 @@ pub async fn serve(
     let control = v1::control_server::service(ControlApi { membership, monitoring, overlay, services });
     let routes = logins.add_to(proto::reflection::add_to(control.into(), v1::Daemon::Controller));
     let routes = proto::routes(routes, features.iter().flat_map(|feature| feature.services.clone()));
-    let mut loops: FuturesUnordered<_> = features.into_iter().flat_map(|feature| feature.loops).collect();
+    let loops = features.into_iter().flat_map(|feature| feature.loops);
+    let mut loops: FuturesUnordered<_> = loops.map(|work| work.run(store.clone())).collect();
     let dashboard = Box::pin(controller_access::dashboard::run(
         dashboard,
         logins,

@@ -25,6 +25,7 @@ pub mod login;
 pub mod network;
 pub mod node;
 mod program;
+mod recovery;
 pub mod registry;
 pub mod route;
 pub mod secret;
@@ -42,6 +43,7 @@ pub mod volume;
 use ctl_client::Target;
 
 use crate::client;
+use crate::context::Config;
 use crate::error::CommandError;
 use crate::global::Global;
 
@@ -67,17 +69,32 @@ pub(crate) async fn controller(global: &Global) -> Result<client::Cluster, Comma
 
 /// The agent of this host, or of the node that was asked for.
 pub(crate) async fn host(global: &Global) -> Result<client::Host, CommandError> {
-    Target::from(global).host().await
+    host_target(global).host().await
+}
+
+/// The target of a command that is about a host. If the current context names no agent, that is the agent which runs on this
+/// machine. A context that was asked for by name may be a cluster elsewhere, and gets no such default.
+fn host_target(global: &Global) -> Target {
+    let mut target = Target::from(global);
+    if target.context.is_some() || !target.agent_socket().is_err_and(|error| error.is_no_agent()) {
+        return target;
+    }
+
+    let is_over_ssh = Config::known().is_ok_and(|config| config.ssh(None).is_ok_and(|host| host.is_some()));
+    if !is_over_ssh {
+        target.agent_socket = Config::default().agent(None).ok().filter(|socket| socket.exists());
+    }
+    target
 }
 
 /// Where the agent of this host listens.
 pub(crate) fn agent_socket(global: &Global) -> Result<std::path::PathBuf, CommandError> {
-    Target::from(global).agent_socket()
+    host_target(global).agent_socket()
 }
 
 /// A client for the containers and images of [`host`].
 pub(crate) async fn agent(global: &Global) -> Result<client::Node, CommandError> {
-    Target::from(global).agent().await
+    host_target(global).agent().await
 }
 
 /// Refuses `--node` beside `--cluster`. The parser sees that conflict only if both follow the last word of the command.

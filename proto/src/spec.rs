@@ -3,6 +3,7 @@
 
 mod isolation;
 mod isolation_to_wire;
+mod lineage;
 mod mount;
 mod port;
 mod route;

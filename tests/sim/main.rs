@@ -18,6 +18,7 @@
 //! `sim story SEED` tells the story of one. `sim first SEEDS` ends with the first broken rule, in one line.
 //! `sim days SEEDS [FIRST]` plays a [`day`] of traffic for each seed, and `sim registry SEEDS [FIRST]` the life of a
 //! [`registry`]. `sim git SEEDS [FIRST]` plays pushes and pull requests of a stack that follows [`git`].
+//! `sim recovery SEEDS [FIRST]` and `sim losses SEEDS [FIRST]` play restores and partial losses: see [`recovery`].
 
 #![expect(clippy::print_stdout, reason = "what came of the runs is what it is for")]
 
@@ -54,7 +55,10 @@ fn main() -> ExitCode {
         Some("story") => tell(number(1).unwrap_or(1)),
         Some("days") => days(number(1).unwrap_or(10), number(2).unwrap_or(1)),
         Some("git") => pushes(number(1).unwrap_or(100), number(2).unwrap_or(1)),
-        Some("recovery") => recoveries(number(1).unwrap_or(200), number(2).unwrap_or(1)),
+        Some("recovery") => recoveries(recovery::play, number(1).unwrap_or(200), number(2).unwrap_or(1)),
+        Some("losses") => {
+            recoveries(recovery::partial_loss::play, number(1).unwrap_or(200), number(2).unwrap_or(1))
+        }
         Some("registry") => registries(number(1).unwrap_or(100), number(2).unwrap_or(1)),
         Some("first") => {
             let tally = campaign(1..1 + number(1).unwrap_or(1000), true);
@@ -137,9 +141,9 @@ fn many(count: u64, first: u64) -> ExitCode {
 }
 
 /// Plays restores, removals and lost disks, until a seed breaks a rule.
-fn recoveries(count: u64, first: u64) -> ExitCode {
+fn recoveries(play: fn(u64) -> recovery::Outcome, count: u64, first: u64) -> ExitCode {
     for seed in first..first + count {
-        if let Err((broken, story)) = recovery::play(seed) {
+        if let Err((broken, story)) = play(seed) {
             println!("{}\n{seed}\t{broken}", story.join("\n"));
             return ExitCode::FAILURE;
         }

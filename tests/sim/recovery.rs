@@ -3,12 +3,14 @@
 //! A restore starts a new log, which the simulation of Raft cannot judge, so this one has a single controller.
 
 mod host;
+pub(crate) mod partial_loss;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::mount;
 use container_spec::task::TaskOptions;
 use controller_core::command::protection::ProtectionChange;
+use controller_core::command::recovery::RecoveryChange;
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::protection::DiskVolume;
 use controller_core::object::volume::{MoveLimits, Permitted};
@@ -17,7 +19,7 @@ use controller_core::volume::cluster::{moves, remedy};
 use controller_core::volume::protection;
 use controller_core::{
     Command, Control, Ids, ImageSource, Input, Mode, STACK_LABEL, ServiceSpec, StackStep, State, TaskId,
-    Timestamp, try_apply,
+    Timestamp, recovery, try_apply,
 };
 use itest::rng::Rng;
 
@@ -52,7 +54,9 @@ struct Cluster {
 }
 
 /// The error has what happened.
-pub(crate) fn play(seed: u64) -> Result<(), (Broken, Vec<String>)> {
+pub(crate) type Outcome = Result<(), (Broken, Vec<String>)>;
+
+pub(crate) fn play(seed: u64) -> Outcome {
     let mut cluster = Cluster::new(seed);
     cluster.run().map_err(|broken| (broken, cluster.story))
 }
@@ -102,27 +106,39 @@ impl Cluster {
 
     fn run(&mut self) -> Result<(), Broken> {
         while self.second < SECONDS + CALM_SECONDS {
-            self.second += 1;
-            for host in 0..HOSTS {
-                self.run_host(host)?;
-            }
-            let input = if self.control.is_leading() { Input::Tick } else { Input::BecameLeader };
-            for command in self.control.step(&self.state, input, self.now(), &mut self.ids) {
-                self.apply(&command);
-            }
+            self.tick()?;
             if (20..SECONDS).contains(&self.second) && self.rng.percent(15) {
                 self.disturb();
             }
             VOLUMES.into_iter().try_for_each(|name| self.mend(name))?;
-            if let Some(violation) = controller_core::check::check(&self.state).pop() {
-                return Err(Broken::new("the State is valid", violation));
-            }
+            self.check_state()?;
         }
         match VOLUMES.iter().find(|name| self.last_write.get(**name).is_none_or(|at| at + 20 < self.second)) {
             Some(name) => Err(Broken::new(
                 "the advice leads back to health",
                 format!("{name}: {:?}", self.state.volume(name)),
             )),
+            None => Ok(()),
+        }
+    }
+
+    /// One second of the hosts and the leader.
+    fn tick(&mut self) -> Result<(), Broken> {
+        self.second += 1;
+        for host in 0..self.hosts.len() {
+            self.run_host(host)?;
+        }
+
+        let input = if self.control.is_leading() { Input::Tick } else { Input::BecameLeader };
+        for command in self.control.step(&self.state, input, self.now(), &mut self.ids) {
+            self.apply(&command);
+        }
+        Ok(())
+    }
+
+    fn check_state(&self) -> Result<(), Broken> {
+        match controller_core::check::check(&self.state).pop() {
+            Some(violation) => Err(Broken::new("the State is valid", violation)),
             None => Ok(()),
         }
     }
@@ -145,6 +161,10 @@ impl Cluster {
 
     fn protect(&mut self, change: ProtectionChange) {
         self.apply(&Command::ChangeProtection { change: Box::new(change), at: self.now() });
+    }
+
+    fn recover(&mut self, change: RecoveryChange) -> bool {
+        self.apply(&recovery::command(change, self.now()))
     }
 
     fn deploy(&mut self, name: &str) {
@@ -197,15 +217,17 @@ impl Cluster {
                 self.apply(&Command::RemoveService { id, at: self.now() });
             }
             9 => self.restore_volume(name),
-            _ => {
-                let group = moves::group_of(&self.state, &Groups::of(&self.state), name).ok();
-                let start = group.zip(self.state.node(&self.hosts[host].node)).and_then(|(group, to)| {
-                    moves::start(&self.state, &group, to, MoveLimits::default()).ok()
-                });
-                if start.is_some_and(|start| self.change(start)) {
-                    self.tell(format!("{name} moves to host {host}"));
-                }
-            }
+            _ => self.move_volume(name, host),
+        }
+    }
+
+    fn move_volume(&mut self, name: &str, host: usize) {
+        let group = moves::group_of(&self.state, &Groups::of(&self.state), name).ok();
+        let start = group
+            .zip(self.state.node(&self.hosts[host].node))
+            .and_then(|(group, to)| moves::start(&self.state, &group, to, MoveLimits::default()).ok());
+        if start.is_some_and(|start| self.change(start)) {
+            self.tell(format!("{name} moves to host {host}"));
         }
     }
 
@@ -215,7 +237,7 @@ impl Cluster {
         self.state = self.states[number].clone();
         self.control = Control::new();
         self.removed.clear();
-        self.protect(ProtectionChange::Restored);
+        self.recover(RecoveryChange::Begin(None));
         self.hosts.iter_mut().for_each(|host| host.has_session = false);
     }
 

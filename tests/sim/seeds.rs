@@ -82,6 +82,12 @@ fn data_survives_restores_removals_and_lost_disks() {
     assert!(output.status.success(), "{}", text(&output));
 }
 
+#[test]
+fn survivors_keep_their_tasks_and_data_through_any_partial_loss() {
+    let output = sim(&["losses", suite::sized("30", "500"), &suite::seed().to_string()]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
 /// In these runs hosts join again during a move or a restore, and controllers are restored several times.
 #[test]
 fn data_survives_rare_orders_of_events() {

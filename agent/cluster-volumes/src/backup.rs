@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use agent_engine::storage::Error;
 use agent_engine::storage::restic::{Backup, NewBackup, Repository};
 use agent_engine::volume::Stored;
+use container_spec::mount::lineage::Relation;
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1::volume_report::Kind;
 use proto::v1::{AssignedBackup, VolumeAssignment, VolumeReport};
@@ -156,12 +157,14 @@ impl ClusterVolumes {
         }
 
         let owner = owner(assigned.id);
-        let existing = repository.list().await?;
+        let mut existing = repository.list().await?;
+        existing.retain(|backup| repository::relation(settings, backup) != Relation::Foreign);
         let all = existing.iter().chain(earlier.iter().flat_map(|series| &series.backups));
         let new = NewBackup {
             parent: existing.iter().rfind(|backup| backup.owner == owner).map(|backup| backup.id.clone()),
             owner,
             is_restored: settings.is_restored,
+            lineage: repository::lineage_id(settings),
             follows_ms: all.map(Backup::order_ms).max().unwrap_or_default(),
             ..NewBackup::default()
         };

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::repository::retention::Finished;
-use super::repository::shown;
+use super::repository::{CLUSTER_PREFIX, lineage_id, shown};
 use super::{ClusterVolumes, Fault, POLL};
 
 const MAX_STATE_BYTES: usize = 2 << 30;
@@ -52,7 +52,14 @@ async fn next_backup(
     settings: &v1::AssignedBackup,
 ) -> Result<NewBackup, Error> {
     let follows_ms = repository.list().await?.last().map_or(0, Backup::order_ms);
-    Ok(NewBackup { owner, follows_ms, is_incomplete: settings.is_incomplete, ..NewBackup::default() })
+    Ok(NewBackup {
+        owner,
+        follows_ms,
+        is_incomplete: settings.is_incomplete,
+        is_interim: settings.is_interim,
+        lineage: lineage_id(settings),
+        ..NewBackup::default()
+    })
 }
 
 impl ClusterVolumes {
@@ -137,7 +144,7 @@ impl ClusterVolumes {
 
         let settings = repository.unwrap_or_default();
         let repository = self.open_for_backup("", &settings).await?;
-        let new = next_backup(&repository, format!("cluster-{cluster_id}"), &settings).await?;
+        let new = next_backup(&repository, format!("{CLUSTER_PREFIX}{cluster_id}"), &settings).await?;
         let write = |mut pipe: std::io::PipeWriter| async move {
             let written = tokio::task::spawn_blocking(move || pipe.write_all(&data)).await;
             written
@@ -211,13 +218,7 @@ impl NodeBackups for ClusterVolumes {
         &self,
         request: Request<v1::AssignedBackup>,
     ) -> Reply<v1::VerifyBackupsResponse> {
-        let settings = request.into_inner();
-        let mut repository = self.repository_of(&settings)?;
-        if !repository.find().await.map_err(Fault::from)? {
-            return Err(Fault::refused(format!("{} has no backups", settings.repository)).into());
-        }
-
-        repository.verify().await.map_err(Fault::from)?;
+        Box::pin(self.read_back(request.get_ref())).await?;
         Ok(Response::new(v1::VerifyBackupsResponse {}))
     }
 

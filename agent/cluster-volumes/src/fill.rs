@@ -110,7 +110,8 @@ impl ClusterVolumes {
             let (assigned, source) = self.held(&origin.volume).await?;
             return self.using(&assigned, self.clone_into(&source, &origin.snapshot, stored, data)).await;
         }
-        let repository = self.repository(&origin.repository, &origin.secret, secret)?.open().await?;
+        let repository =
+            self.repository(&origin.repository, &origin.secret, secret)?.read_only(true).open().await?;
 
         let needs = self.needs_of_backup(&repository, origin);
         let restore =

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use agent_engine::Container;
-use agent_engine::volume::{Role, Stored};
+use agent_engine::volume::{Role, Stored, VolumeError};
+use container_spec::mount::{Kind, Mount, Storage};
 use container_spec::task::{SLOT_LABEL, STACK_LABEL};
 use proto::v1::{DiskVolume, Inventory, NetworkAddress, RunningTask};
 
@@ -32,15 +33,51 @@ pub(super) fn describe(stored: &Stored) -> DiskVolume {
 }
 
 impl ClusterVolumes {
-    /// The volumes that have an ID, and the tasks that run on them.
+    /// The volumes that have an ID, and the tasks that run.
     pub fn inventory(&self) -> Inventory {
         let volumes = self.store().marked().iter().map(describe).filter(|volume| volume.id != 0).collect();
-        let containers =
-            self.0.engine.list_where(|config| config.task.is_some() && !config.mounts.is_empty());
+        let containers = self.0.engine.list_where(|config| config.task.is_some());
         Inventory {
             volumes,
+            rehearsal: self.0.rehearsal.on_disk(),
             tasks: containers.iter().filter_map(|container| self.running_task(container)).collect(),
         }
+    }
+
+    /// Takes the cluster's IDs off the data of a cloned disk, so that it never counts as the original's. Copies keep theirs,
+    /// which hides them: a copy may be incomplete.
+    pub async fn disown_all(&self) -> Result<(), VolumeError> {
+        for stored in self.store().marked() {
+            if stored.mark.is_some_and(|mark| mark.role != Role::Copy) {
+                self.store().set_mark(&stored.config.name, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the disk itself shows that no other node can be writing what these mounts write. The controllers do not know
+    /// of shares that the host has mounted, nor of volumes that were created on it by hand.
+    pub fn writes_only_to_this_host(&self, mounts: &[Mount]) -> bool {
+        let mut written = Vec::new();
+
+        for mount in mounts.iter().filter(|mount| mount.writes_data()) {
+            let mut mount = mount.clone();
+            if mount.kind == Kind::Volume {
+                let Some(stored) = self.store().stored(&mount.source) else { return false };
+                if stored.mark.is_some_and(|mark| mark.role != Role::Live || mark.needs_lease) {
+                    return false;
+                }
+                mount.volume.driver = stored.config.driver;
+                mount.volume.options = stored.config.options;
+            }
+
+            if mount.storage() == Storage::Network || mount.plugin().is_some() {
+                return false;
+            }
+            written.push(mount);
+        }
+
+        !self.mount_points().has_share(&written)
     }
 
     fn running_task(&self, container: &Container) -> Option<RunningTask> {
@@ -48,7 +85,7 @@ impl ClusterVolumes {
         let has_id = |name: &String| self.store().get(name).is_ok_and(|volume| volume.id != 0);
         let volumes: Vec<String> =
             config.mounts.iter().map(|mount| mount.source.clone()).filter(has_id).collect();
-        let origin = config.origin.as_ref().filter(|_| container.state.is_alive() && !volumes.is_empty())?;
+        let origin = config.origin.as_ref().filter(|_| container.state.is_alive())?;
         let addresses = config.networks.iter().flat_map(|endpoint| {
             let both = endpoint.ipv4.map(IpAddr::from).into_iter().chain(endpoint.ipv6.map(IpAddr::from));
             both.map(|address| NetworkAddress {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_base::problems;
-use container_spec::mount::{Kind, Mount, Storage};
+use container_spec::mount::{Kind, Mount, Storage, is_network_type};
 use data_gate::volumes::WantedData;
 use parking_lot::Mutex;
 
@@ -74,6 +74,16 @@ impl MountPoints {
             return Err(unmounted);
         }
         Ok(())
+    }
+
+    /// Whether one of these mounts is, or may be, on a network file system that the host has mounted.
+    pub(crate) fn has_share(&self, mounts: &[Mount]) -> bool {
+        let Ok(table) = MountTable::read() else { return true };
+        // A path that leads to its share by a link is known by its mount point.
+        let known = self.known(mounts);
+
+        let mut paths = host_paths(mounts).chain(known.iter().map(|(_, mount_point)| mount_point.as_path()));
+        paths.any(|path| table.is_share(path))
     }
 
     fn known(&self, mounts: &[Mount]) -> Vec<(PathBuf, PathBuf)> {
@@ -219,6 +229,10 @@ impl MountTable {
         Some(mount_point)
     }
 
+    fn is_share(&self, path: &Path) -> bool {
+        self.mount_of(path).is_some_and(|(_, kind)| kind == "autofs" || is_network_type(kind))
+    }
+
     /// Whether nothing is mounted at a mount point, and no automounter will mount it when a task looks there.
     fn lacks(&self, mount_point: &Path) -> bool {
         self.mount_of(mount_point).is_none_or(|(found, kind)| found != mount_point && kind != "autofs")
@@ -233,6 +247,15 @@ mod tests {
 
     fn table(more: &str) -> MountTable {
         MountTable::parse(&format!("{ROOT}{more}"))
+    }
+
+    #[test]
+    fn a_path_is_on_a_share_by_its_innermost_mount() {
+        let table = table("nas:/a /mnt/nas nfs4 rw 0 0\n/dev/vdb /mnt/nas/own ext4 rw 0 0\n");
+
+        assert!(table.is_share(Path::new("/mnt/nas/db")));
+        assert!(!table.is_share(Path::new("/mnt/nas/own/db")));
+        assert!(!table.is_share(Path::new("/srv/db")));
     }
 
     fn noted(by_path: &mut BTreeMap<PathBuf, PathBuf>, table: &MountTable, path: &str) -> Option<String> {

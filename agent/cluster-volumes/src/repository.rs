@@ -10,7 +10,9 @@ use std::sync::Arc;
 use agent_base::problems;
 use agent_engine::storage::Error;
 use agent_engine::storage::restic::{Backup, Repository, Sighting};
+use container_spec::mount::lineage::{Lineage, Relation, UNTAGGED};
 use data_gate::backups::{self, Found};
+use proto::v1::repository_report::Reading;
 use proto::v1::{
     AssignedBackup, EarlierBackups, FileValue, ReportVolumesRequest, RepositoryReport, Snapshot,
     VolumeAssignment,
@@ -21,6 +23,8 @@ use super::{ClusterVolumes, Fault};
 
 /// Before a volume's ID, in the host name of its backups.
 const OWNER_PREFIX: &str = "roadstead-";
+/// Before the cluster's ID, in the host name of the backups of its state.
+pub(crate) const CLUSTER_PREFIX: &str = "cluster-";
 /// A report about a repository is sent so often while no controller takes it.
 const MAX_REPORT_ATTEMPTS: usize = 720;
 
@@ -38,9 +42,31 @@ pub(crate) fn shown(backup: &Backup) -> Snapshot {
         is_of_set: backup.instant_ms().is_some(),
         size_bytes: backup.summary.size_bytes,
         order_ms: backup.order_ms(),
-        // Only the controllers know that.
+        lineage: backup.lineage(),
+        is_interim: backup.is_interim(),
+        cluster_id: backup.owner.strip_prefix(CLUSTER_PREFIX).unwrap_or_default().to_owned(),
+        // Only the controllers know these.
         is_of_replaced_data: false,
+        is_of_other_cluster: false,
     }
+}
+
+/// The tag for the backups that are made with these settings.
+pub(crate) fn lineage_id(settings: &AssignedBackup) -> u64 {
+    settings.lineage.as_ref().map_or(UNTAGGED, |lineage| lineage.id)
+}
+
+/// What a backup is to the cluster. Controllers that know no lineages take all as their own.
+pub(crate) fn relation(settings: &AssignedBackup, backup: &Backup) -> Relation {
+    match &settings.lineage {
+        Some(lineage) => Lineage::from(lineage).relation(backup.lineage(), backup.order_ms()),
+        None => Relation::Own,
+    }
+}
+
+/// Whether a check has read something wrong. With a store that is locked or out of reach, or a full disk, it has read nothing.
+fn is_damage(fault: &Fault) -> bool {
+    matches!(fault, Fault::Storage(error @ Error::Tool { .. }) if !error.is_full())
 }
 
 /// The backups with one volume ID in one repository.
@@ -133,7 +159,9 @@ impl ClusterVolumes {
     }
 
     pub(super) fn repository_of(&self, settings: &AssignedBackup) -> Result<Repository, Fault> {
-        self.repository(&settings.repository, &settings.secret_name, settings.secret.as_ref())
+        let repository =
+            self.repository(&settings.repository, &settings.secret_name, settings.secret.as_ref())?;
+        Ok(repository.read_only(settings.is_read_only))
     }
 
     /// Opens a repository for a backup, and creates it for the first one. Also returns what the cluster is to remember.
@@ -141,6 +169,10 @@ impl ClusterVolumes {
         &self,
         settings: &AssignedBackup,
     ) -> Result<(Repository, RepositoryReport), Fault> {
+        if settings.is_read_only {
+            return Err(Fault::refused("this cluster is a rehearsal, and leaves all backups as they are"));
+        }
+
         let location = &settings.repository;
         let mut repository = self.repository_of(settings)?;
 
@@ -251,6 +283,12 @@ impl ClusterVolumes {
             }
         }
 
+        if let Some(lineage) = settings.lineage.as_ref().map(Lineage::from) {
+            for backup in &mut all {
+                backup.is_of_other_cluster =
+                    lineage.relation(backup.lineage, backup.order_ms) == Relation::Foreign;
+            }
+        }
         all.sort_by_key(|backup| backup.order_ms);
         Ok(all)
     }
@@ -285,23 +323,68 @@ impl ClusterVolumes {
         }
         for repository in repositories {
             let Err(fault) = repository.verify().await.map_err(Fault::from) else { continue };
-            // With a store that is locked or out of reach, or a full disk, nothing has been checked.
-            if !matches!(&fault, Fault::Storage(error @ Error::Tool { .. }) if !error.is_full()) {
+            if !is_damage(&fault) {
                 return Err(fault);
             }
 
-            let advice = damage_advice(volume, repository.location());
-            problems::set(
-                &damage_subject(volume),
-                [format!(
-                    "the backups of volume {volume} failed their check; for the cause and what to do, run `ctl backup verify --volume {volume}`"
-                )],
-            );
-            return Err(Fault::refused(format!("{fault}. {advice}")));
+            // Controllers that record the check keep its finding when this agent restarts.
+            if settings.lineage.is_some() && repository.location() == settings.repository {
+                self.report_reading(volume, settings, Reading::Damaged).await;
+            } else {
+                problems::set(
+                    &damage_subject(volume),
+                    [format!(
+                        "the backups of volume {volume} failed their check; for the cause and what to do, run `ctl backup verify --volume {volume}`"
+                    )],
+                );
+            }
+            return Err(Fault::refused(format!("{fault}. {}", damage_advice(volume, repository.location()))));
         }
 
         problems::clear(&damage_subject(volume));
+        self.report_reading(volume, settings, Reading::Intact).await;
         Ok(())
+    }
+
+    /// Reads all data of one repository, or the part that the settings name, and tells the controllers what came of it.
+    pub(super) async fn read_back(&self, settings: &AssignedBackup) -> Result<(), Fault> {
+        let mut repository = self.repository_of(settings)?;
+        if !repository.find().await? {
+            return Err(Fault::refused(format!("{} has no backups", settings.repository)));
+        }
+        let name = settings.repository.rsplit('/').next().unwrap_or_default();
+        let volume = if self.assignment(name).is_some() { name } else { "" };
+
+        let &AssignedBackup { read_part, read_parts, .. } = settings;
+        let outcome = if read_parts == 0 {
+            repository.verify().await
+        } else if repository.sample(read_part, read_parts).await.is_ok() {
+            Ok(())
+        } else {
+            // Only now are backups held up: one of them may have been the reason.
+            let _alone = self.remember(name, |memory| Arc::clone(&memory.backup)).lock_owned().await;
+            repository.verify_part(read_part, read_parts).await
+        };
+
+        let outcome = outcome.map_err(Fault::from);
+        let reading = match &outcome {
+            Ok(()) if read_parts == 0 => Reading::Intact,
+            Ok(()) => Reading::PartIntact,
+            Err(fault) if is_damage(fault) => Reading::Damaged,
+            Err(_) => return outcome,
+        };
+        self.report_reading(volume, settings, reading).await;
+        outcome
+    }
+
+    async fn report_reading(&self, volume: &str, settings: &AssignedBackup, reading: Reading) {
+        let report = RepositoryReport {
+            repository: settings.repository.clone(),
+            volume: volume.to_owned(),
+            reading: reading.into(),
+            ..RepositoryReport::default()
+        };
+        self.report_repository(report).await;
     }
 }
 

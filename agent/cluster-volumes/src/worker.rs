@@ -162,7 +162,7 @@ impl ClusterVolumes {
     }
 
     /// Lets no container start on live data that is no longer this node's, and waits for those that run.
-    async fn retire(&self, stored: &Stored) -> Result<(), Fault> {
+    pub(super) async fn retire(&self, stored: &Stored) -> Result<(), Fault> {
         let name = &stored.config.name;
         if let Some(live) = stored.mark.filter(|mark| mark.role == MarkRole::Live) {
             self.store().set_mark(name, Some(Mark { role: MarkRole::Sealed, ..live })).await?;

@@ -48,12 +48,21 @@ impl RenewError {
         match self {
             Self::Refused(status) if status.code() == Code::PermissionDenied => Some(Loss::Removed),
             Self::Dial(DialError::Untrusted { .. }) => Some(Loss::Refused),
+            // A host that has been off may be up before the controllers are, and must not become a new node for that.
+            Self::Dial(_) => None,
+            Self::Refused(status) if is_temporary(status) => None,
             _ => {
                 let until = current.validity().ok()?.until;
                 (until <= unix_seconds()).then_some(Loss::Expired)
             }
         }
     }
+}
+
+/// Whether a controller has taken the certificate, but has no leader yet or still has a session with this node.
+fn is_temporary(status: &tonic::Status) -> bool {
+    let is_an_answer = std::error::Error::source(status).is_none();
+    is_an_answer && matches!(status.code(), Code::Unavailable | Code::Unauthenticated)
 }
 
 /// Seconds until half of the certificate's life is over; 0 when it is.
@@ -64,12 +73,15 @@ pub fn due_in(validity: Validity, now: i64) -> u64 {
 
 /// Renews for as long as the agent runs.
 ///
-/// It does so at once when told that the cluster has other roots, or refuses the certificate.
+/// It does so at once when told that the cluster has other roots, or refuses the certificate. It notifies `reconnect`
+/// when the session has outlived the certificate, as on a host that was suspended: an expired certificate is renewed only for a
+/// node without a session.
 pub async fn run(
     identity: watch::Sender<Arc<Identity>>,
     store: Store,
     again: Rejoin,
     told: Arc<Notify>,
+    reconnect: Arc<Notify>,
     stop: CancellationToken,
 ) {
     let mut now = false;
@@ -87,6 +99,9 @@ pub async fn run(
                     "the node's certificate was not renewed; trying again",
                     &error,
                 );
+                if matches!(&error, RenewError::Refused(status) if status.code() == Code::Unauthenticated) {
+                    reconnect.notify_waiters();
+                }
                 RETRY
             }
         };
@@ -158,12 +173,25 @@ pub async fn follow_controllers(
         if controllers.is_empty() || controllers == known.controllers {
             continue;
         }
-        let knowing = Identity { controllers, ..Identity::clone(&known) };
+        let knowing = with_controllers(&known, controllers);
         if let Err(error) = store.save(&knowing) {
             warn!(%error, "cannot save the controllers' addresses");
         }
         identity.send_replace(Arc::new(knowing));
     }
+}
+
+/// A controller that has left the list is not tried any more: after a recovery, the old one may come back with its old state.
+/// An address that never was in the list is a user's, such as that of a load balancer, and stays.
+fn with_controllers(known: &Identity, controllers: Vec<String>) -> Identity {
+    let mut identity = known.clone();
+    if known.controllers.contains(&known.controller)
+        && !controllers.contains(&known.controller)
+        && let Some(first) = controllers.first()
+    {
+        identity.controller.clone_from(first);
+    }
+    Identity { controllers, ..identity }
 }
 
 fn unix_seconds() -> i64 {
@@ -286,6 +314,20 @@ mod tests {
         assert_eq!(after_a_turn(&old, Some(token)).await.unwrap(), "n2");
         let error = after_a_turn(&old, None).await.unwrap_err().to_string();
         assert!(error.contains("expired") && error.contains("ctl cluster token"), "{error}");
+    }
+
+    #[test]
+    fn an_expired_certificate_is_not_given_up_while_the_controllers_are_starting() {
+        let old = Authority::new().node_of_2020(Identity::new, "n1", "c:1");
+        let source = std::io::ErrorKind::ConnectionRefused.into();
+
+        for error in [
+            RenewError::Dial(DialError::Unreachable { address: "c:1".into(), source }),
+            RenewError::Refused(Status::unavailable("no leader")),
+            RenewError::Refused(Status::unauthenticated("the node has a session")),
+        ] {
+            assert_eq!(error.loss(&old), None, "{error}");
+        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The identity on disk: `D/identity/node.pem` (key, then chain) and
 //! `D/identity/cluster.json`. Each is written to a temporary file, synced and
 //! renamed, the PEM file last: while it is missing the node has not joined.
-//! Both are readable by root only.
+//! Both are readable by root only. `D/identity/clone` says that the identity belongs to another host.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -70,6 +70,21 @@ impl Store {
 
     fn cluster(&self) -> PathBuf {
         self.directory.join("cluster.json")
+    }
+
+    /// The file that marks this host as a clone. It holds the ID of the original node.
+    pub fn clone_mark(&self) -> PathBuf {
+        self.directory.join("clone")
+    }
+
+    /// Whether the cluster has refused this host as a clone of that node.
+    pub fn is_clone_of(&self, node_id: &str) -> bool {
+        fs::read_to_string(self.clone_mark()).is_ok_and(|marked| marked == node_id)
+    }
+
+    /// Records that this host is a clone of that node, until [`Store::remove`].
+    pub fn mark_as_clone_of(&self, node_id: &str) -> Result<(), StoreError> {
+        write(&self.clone_mark(), node_id.as_bytes())
     }
 
     /// Whether the node has joined a cluster before.

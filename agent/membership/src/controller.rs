@@ -4,14 +4,17 @@
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::io;
+use std::os::fd::AsRawFd as _;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown, lchown};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use prost::Message as _;
+use proto::v1::{RestorePlan, RestoreSource};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -32,6 +35,9 @@ safe_text::message_error! {
 const PROGRAMS: [&str; 2] = ["../libexec/roadstead/controller", "controller"];
 /// Replaying a long log can take longer; the controller is then left to go on.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// restic tries a store that does not answer for many minutes.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(180);
+const REHEARSE: &str = "--rehearse";
 /// It hands over the leadership first.
 const STOP_TIMEOUT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 /// At this size the log is moved to `controller.log.1`.
@@ -122,6 +128,11 @@ impl Controller {
     /// Whether it waits for the unlock key.
     pub(super) fn is_locked(&self) -> bool {
         self.data_dir.join("unlock.sock").exists()
+    }
+
+    /// Whether it needs the unlock key at each start.
+    pub(super) fn has_locked_keys(&self) -> bool {
+        self.data_dir.join("ca/locked").exists()
     }
 
     pub(super) fn admin_bundle(&self) -> PathBuf {
@@ -251,15 +262,81 @@ impl Controller {
     }
 
     /// Runs `controller recover` or `controller unlock` to its end.
-    pub(super) async fn run(&self, subcommand: &str, input: &str) -> Result<(), Error> {
-        let mut child =
-            self.command(Some(subcommand))?.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    pub(super) async fn run(&self, subcommand: &str, options: &[&str], input: &str) -> Result<(), Error> {
+        let mut child = self
+            .command(Some(subcommand))?
+            .args(options)
+            .stdin(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()?;
         if let Some(mut stdin) = child.stdin.take() {
             // One that has ended says why below.
             let _ = stdin.write_all(input.as_bytes()).await;
         }
         let output = child.wait_with_output().await?;
         if output.status.success() { Ok(()) } else { Err(Error::Failed(last_line(&output.stderr))) }
+    }
+
+    /// Runs `controller restore` with one more option, and returns what it printed. It runs as the agent's user, who can
+    /// read a folder with backups. The passwords reach it on pipes.
+    async fn run_restore(&self, source: &RestoreSource, option: &str) -> Result<Vec<u8>, Error> {
+        let (password, mut writer) = io::pipe()?;
+        io::Write::write_all(&mut writer, source.old_password.as_bytes())?;
+        drop(writer);
+
+        let mut command = Command::new(self.program()?);
+        command.args(["restore", "--secret-file=/dev/stdin", option]).arg("--data-dir").arg(&self.data_dir);
+        if source.rehearse && option != REHEARSE {
+            command.arg(REHEARSE);
+        }
+        if !source.backup.is_empty() {
+            command.arg(format!("--backup={}", source.backup));
+        }
+        if !source.old_password.is_empty() {
+            command.arg(format!(
+                "--passphrase-file=/proc/{}/fd/{}",
+                std::process::id(),
+                password.as_raw_fd()
+            ));
+        }
+        command.arg("--").arg(&source.destination).current_dir("/").kill_on_drop(true);
+
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        if let Some(mut stdin) = child.stdin.take() {
+            // One that has ended says why below.
+            let _ = stdin.write_all(&source.secret).await;
+        }
+        let Ok(output) = tokio::time::timeout(RESTORE_TIMEOUT, child.wait_with_output()).await else {
+            return Err(Error::Failed(format!(
+                "{} did not answer within {} minutes; check its address, the keys and this host's network",
+                source.destination,
+                RESTORE_TIMEOUT.as_secs() / 60
+            )));
+        };
+        let output = output?;
+        if output.status.success() {
+            Ok(output.stdout)
+        } else {
+            Err(Error::Failed(restore_error(&output.stderr)))
+        }
+    }
+
+    /// Reads a backup, and asks the old hosts.
+    pub(super) async fn plan_restore(&self, source: &RestoreSource) -> Result<RestorePlan, Error> {
+        let printed = self.run_restore(source, "--plan").await?;
+        RestorePlan::decode(printed.as_slice())
+            .map_err(|error| Error::Failed(format!("cannot read the plan: {error}")))
+    }
+
+    /// Fills the data directory from a backup.
+    pub(super) async fn restore(&self, source: &RestoreSource) -> Result<(), Error> {
+        // This creates the directory, for the controller's user.
+        self.command(None)?;
+        let owner = fs::metadata(&self.data_dir)?;
+
+        self.run_restore(source, if source.rehearse { REHEARSE } else { "--wait-for-hosts" }).await?;
+        Ok(give_to(&self.data_dir, owner.uid(), owner.gid())?)
     }
 
     /// Stops it, if it runs, and waits until it has exited.
@@ -307,6 +384,29 @@ impl Controller {
             File::options().write(true).open(&self.log)?.set_len(0)?;
         }
         Ok(())
+    }
+}
+
+/// Changes the owner of all that is in a directory.
+fn give_to(directory: &Path, uid: u32, gid: u32) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            give_to(&entry.path(), uid, gid)?;
+        }
+        lchown(entry.path(), Some(uid), Some(gid))?;
+    }
+    Ok(())
+}
+
+/// The controller's last line, with the reason that restic gave before it.
+fn restore_error(output: &[u8]) -> String {
+    let text = String::from_utf8_lossy(output);
+    let last = last_line(output);
+    let last = last.trim_start_matches("controller: ");
+    match text.lines().rfind(|line| line.starts_with("Fatal: ")) {
+        Some(reason) => format!("{last}: {}", reason.trim_start_matches("Fatal: ")),
+        None => last.to_owned(),
     }
 }
 

@@ -38,13 +38,13 @@ impl Shared {
     ) -> Result<v1::InitClusterResponse, Status> {
         let running = &mut *self.running.lock().await;
         let asked = request.node.clone().unwrap_or_default();
-        let is_recovery = request.force_new_cluster && self.controller.has_data();
+        let is_recovery = request.force_new_cluster && self.controller.has_data() && !self.is_clone();
         if !is_recovery {
             self.check_alone(running.as_ref())?;
         }
         let addresses = self.choose(&asked, None).await?;
         let node_id = match is_recovery {
-            true => self.force_new_cluster(running, &addresses).await?,
+            true => self.force_new_cluster(running, &addresses, &request.unlock_key).await?,
             false => {
                 let listener = self.begin(&addresses)?;
                 let founded = self.found(request, &addresses).await;
@@ -81,7 +81,8 @@ impl Shared {
         let resolved = tokio::net::lookup_host(first.as_str()).await.ok().and_then(|mut found| found.next());
         let addresses = self.choose(&asked, resolved.map(|address| address.ip())).await?;
         let listener = self.begin(&addresses)?;
-        let joined = self.enter(&controllers, &token, asked.availability(), &addresses).await;
+        let joined =
+            self.enter(&controllers, &token, &request.replaces, asked.availability(), &addresses).await;
         let node_id = self.complete(running, joined, listener).await?;
         let findings = self.check_join().await.unwrap_or_default();
         Ok(v1::JoinClusterResponse { node_id, is_manager: self.controller.has_data(), findings })
@@ -100,8 +101,8 @@ impl Shared {
         )
     }
 
-    fn check_alone(&self, running: Option<&Running>) -> Result<(), Status> {
-        if running.is_some() || self.controller.has_data() {
+    pub(super) fn check_alone(&self, running: Option<&Running>) -> Result<(), Status> {
+        if running.is_some() || self.controller.has_data() || self.is_clone() {
             return Err(Status::already_exists(
                 "this node is already in a cluster; leave that first: ctl cluster leave",
             ));
@@ -112,7 +113,11 @@ impl Shared {
         Ok(())
     }
 
-    async fn choose(&self, asked: &NodeOptions, toward: Option<IpAddr>) -> Result<Addresses, Status> {
+    pub(super) async fn choose(
+        &self,
+        asked: &NodeOptions,
+        toward: Option<IpAddr>,
+    ) -> Result<Addresses, Status> {
         let host = host_address::all().await.map_err(|error| failed(error::describe(&error)))?;
         let mut addresses = Addresses::choose(asked, &self.parts.options, &host, addresses::routed(toward))
             .map_err(Status::invalid_argument)?;
@@ -128,14 +133,14 @@ impl Shared {
         })
     }
 
-    fn begin(&self, addresses: &Addresses) -> Result<TcpListener, Status> {
+    pub(super) fn begin(&self, addresses: &Addresses) -> Result<TcpListener, Status> {
         let listener = self.listen(addresses)?;
         self.files.begin().map_err(failed)?;
         Ok(listener)
     }
 
     /// Starts the session of a node that has been admitted, and returns its ID. After any failure, erases all of it.
-    async fn complete(
+    pub(super) async fn complete(
         &self,
         running: &mut Option<Running>,
         admitted: Result<Identity, Status>,
@@ -208,7 +213,9 @@ impl Shared {
             in_time(v1::steer_client::SteerClient::new(admin.clone()).set_underlay(trust)).await?;
         }
         let token = in_time(swarm.show_join_tokens(v1::ShowJoinTokensRequest {})).await?.worker;
-        let identity = self.certificate(&[addresses.local()], &token.parse().map_err(failed)?).await?;
+        let identity =
+            certificate(&[addresses.local()], &token.parse().map_err(failed)?, &self.parts.name, false)
+                .await?;
         complete_join(connect(&identity).await?, request.node.unwrap_or_default().availability()).await?;
         let role = v1::SetNodeRoleRequest { node: identity.node_id.clone(), manager: true, controller: 1 };
         in_time(swarm.set_node_role(role)).await?;
@@ -224,11 +231,15 @@ impl Shared {
         &self,
         controllers: &[String],
         token: &JoinToken,
+        replaces: &str,
         availability: Availability,
         addresses: &Addresses,
     ) -> Result<Identity, Status> {
         self.files.save_addresses(addresses).map_err(failed)?;
-        let identity = self.certificate(controllers, token).await?;
+        let identity = match replaces {
+            "" => certificate(controllers, token, &self.parts.name, false).await?,
+            name => certificate(controllers, token, name, true).await?,
+        };
         let channel = connect(&identity).await?;
         let entered = async {
             if complete_join(channel.clone(), availability).await? {
@@ -245,28 +256,6 @@ impl Shared {
                 error = left.message(),
                 "the cluster still lists the node whose join failed"
             );
-        }
-        Err(status)
-    }
-
-    /// The node's certificate, from the first controller that answers.
-    async fn certificate(&self, controllers: &[String], token: &JoinToken) -> Result<Identity, Status> {
-        let mut status = Status::unavailable("no manager was named");
-        for address in controllers {
-            let joining = timeout(READY_TIMEOUT, join::join(address, token, &self.parts.name)).await;
-            status = match joining {
-                Ok(Ok(identity)) => return Ok(identity),
-                Ok(Err(JoinError::Refused(_))) => {
-                    return Err(Status::invalid_argument(
-                        "A valid join token is necessary to join this cluster: this one is unknown, expired or was rotated",
-                    ));
-                }
-                Ok(Err(error @ JoinError::Dial(DialError::Untrusted { .. }))) => {
-                    Status::invalid_argument(error.to_string())
-                }
-                Ok(Err(error)) => Status::unavailable(error.to_string()),
-                Err(_) => Status::unavailable(format!("the manager at {address} did not answer")),
-            };
         }
         Err(status)
     }
@@ -298,13 +287,21 @@ impl Shared {
         &self,
         running: &mut Option<Running>,
         addresses: &Addresses,
+        unlock_key: &str,
     ) -> Result<String, Status> {
         let missing =
             || failed("this node's certificate is missing: restore the whole of the agent's data directory");
         let mut identity = self.parts.store.load().map_err(failed)?.ok_or_else(missing)?;
+        if unlock_key.is_empty() && identity.controllers.len() > 1 && self.controller.has_locked_keys() {
+            return Err(Status::failed_precondition(
+                "the cluster has autolock; put its unlock key in a file, and run: ctl cluster init --force-new-cluster \
+                 --unlock-key-file FILE",
+            ));
+        }
+
         self.controller.stop().await;
         // The only manager can go on without a recovery. After any other refusal the controller is started again as it was.
-        if let Err(error) = self.controller.run("recover", "").await
+        if let Err(error) = self.controller.run("recover", &["--unlock-key-file=-"], unlock_key).await
             && identity.controllers.len() > 1
         {
             return Err(Status::failed_precondition(error.to_string()));
@@ -322,6 +319,9 @@ impl Shared {
         let started = self.start_controller(Begin::Resume, addresses).await;
         *running = Some(self.start(Some(identity.clone()), listener));
         saved.map_err(failed).and(listening).and(started)?;
+        if self.controller.is_locked() && !unlock_key.is_empty() {
+            self.controller.run("unlock", &[], unlock_key).await.map_err(failed)?;
+        }
         if !self.controller.is_locked() {
             self.wait_for_session().await?;
         }
@@ -329,8 +329,45 @@ impl Shared {
     }
 }
 
+/// The node's certificate, from the first controller that answers.
+pub(super) async fn certificate(
+    controllers: &[String],
+    token: &JoinToken,
+    name: &str,
+    replaces: bool,
+) -> Result<Identity, Status> {
+    let mut status = Status::unavailable("no manager was named");
+    for address in controllers {
+        let joining = async {
+            if replaces {
+                join::replace(address, token, name).await
+            } else {
+                join::join(address, token, name).await
+            }
+        };
+        let joining = timeout(READY_TIMEOUT, Box::pin(joining)).await;
+        status = match joining {
+            Ok(Ok(identity)) => return Ok(identity),
+            Ok(Err(JoinError::Refused(_))) => {
+                return Err(Status::invalid_argument(
+                    "A valid join token is necessary to join this cluster: this one is unknown, expired or was rotated",
+                ));
+            }
+            Ok(Err(error @ JoinError::Irreplaceable(_))) => {
+                return Err(Status::failed_precondition(error.to_string()));
+            }
+            Ok(Err(error @ JoinError::Dial(DialError::Untrusted { .. }))) => {
+                Status::invalid_argument(error.to_string())
+            }
+            Ok(Err(error)) => Status::unavailable(error.to_string()),
+            Err(_) => Status::unavailable(format!("the manager at {address} did not answer")),
+        };
+    }
+    Err(status)
+}
+
 /// Whether the node is a manager.
-async fn complete_join(channel: Channel, availability: Availability) -> Result<bool, Status> {
+pub(super) async fn complete_join(channel: Channel, availability: Availability) -> Result<bool, Status> {
     let request = v1::CompleteJoinRequest { availability: availability.into() };
     match in_time(NodeEntryClient::new(channel).complete_join(request)).await {
         // An older controller has only workers.

@@ -46,7 +46,7 @@ impl Shared {
                 .files
                 .addresses()
                 .is_some_and(|saved| !saved.interfaces.keys().copied().all(dial::is_local));
-            if running.is_some() && is_lost && self.files.follow_host().await {
+            if running.is_some() && !self.is_clone() && is_lost && self.files.follow_host().await {
                 let restarted = self.restart_session(running).await;
                 let summary = |status: Status| {
                     format!("cannot use this host's new address: {}; restart the agent", status.message())

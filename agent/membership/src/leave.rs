@@ -19,8 +19,9 @@ const RETRY: Duration = Duration::from_millis(250);
 impl Shared {
     pub(super) async fn leave(&self, force: bool) -> Result<(), Status> {
         let running = &mut *self.running.lock().await;
-        let is_manager = self.controller.has_data();
-        if running.is_none() && !is_manager {
+        // The controller of a clone is a copy too, and the cluster counts only the original.
+        let is_manager = self.controller.has_data() && !self.is_clone();
+        if running.is_none() && !is_manager && !self.is_clone() {
             return Err(Status::not_found("this node is not in a cluster"));
         }
         let has_others = self.parts.link.borrow().controllers.len() > 1;
@@ -34,7 +35,8 @@ impl Shared {
                 }
             }));
         }
-        if is_manager && has_others {
+        // The demotion of a clone would hit the original.
+        if is_manager && has_others && !self.turns_out_to_be_clone().await {
             self.step_down().await;
         }
         if self.parts.options.join.is_some() {
@@ -90,7 +92,11 @@ impl Shared {
         });
         self.erase_controller().await?;
         parts.features.remove().await;
+        if self.is_clone() {
+            self.forget_original().await?;
+        }
         parts.store.remove().and_then(|()| self.files.remove_addresses()).map_err(failed)?;
+        parts.link.send_modify(|link| link.is_clone = false);
         self.files.finish().map_err(failed)
     }
 }

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 pub mod addresses;
+mod clone;
 pub mod controller;
 mod enter;
 mod files;
@@ -18,6 +19,7 @@ mod leave;
 mod manager;
 pub mod options;
 pub mod parts;
+mod restore;
 mod service;
 
 use std::net::TcpListener;
@@ -34,6 +36,9 @@ use self::controller::Controller;
 pub use self::files::Files;
 pub use self::options::Options;
 pub use self::parts::{Features, Parts};
+
+/// The file in the data directory by which the cluster recognises a host that joins again.
+pub const HOST_SECRET: &str = "host-secret";
 
 /// The membership. Cheap to clone; all clones are one.
 #[derive(Debug, Clone)]
@@ -72,12 +77,19 @@ impl Swarm {
             problem: Mutex::default(),
         }));
         let shared = &swarm.0;
+        if let Some(identity) = known.as_ref().filter(|known| shared.parts.store.is_clone_of(&known.node_id))
+        {
+            shared.parts.link.send_modify(|link| {
+                link.node_id.clone_from(&identity.node_id);
+                link.is_clone = true;
+            });
+        }
         if shared.files.is_unfinished() {
             warn!("the last init, join or leave was interrupted; this node is leaving its cluster");
             if let Err(status) = shared.erase().await {
                 warn!(error = status.message(), "cannot leave the cluster");
             }
-        } else if known.is_some() || shared.parts.options.join.is_some() {
+        } else if !shared.is_clone() && (known.is_some() || shared.parts.options.join.is_some()) {
             *shared.running.lock().await = Some(shared.start(known, listener));
         }
         (swarm.clone(), swarm.run())
@@ -87,6 +99,7 @@ impl Swarm {
         tokio::select! {
             () = self.0.parts.stop.cancelled() => {}
             () = Box::pin(self.0.supervise_controller()) => {}
+            () = Box::pin(self.0.retire_when_refused()) => {}
             () = Box::pin(self.0.follow_addresses()) => {}
         }
         if let Some(running) = self.0.running.lock().await.take() {

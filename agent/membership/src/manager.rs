@@ -30,12 +30,15 @@ fn has_left(number: u64, managers: &Managers) -> bool {
 impl Shared {
     /// Runs for as long as it is polled.
     pub(super) async fn supervise_controller(&self) {
+        self.wait_for_verdict_on_new_address().await;
+
         let mut link = self.parts.link.subscribe();
         let mut retiring_since = None;
         loop {
             let running = self.running.lock().await;
             let managers = link.borrow_and_update().managers.clone().unwrap_or_default();
-            let is_manager = running.is_some() && (managers.is_promoted || self.controller.has_data());
+            let is_manager =
+                running.is_some() && !self.is_clone() && (managers.is_promoted || self.controller.has_data());
             let outcome =
                 if is_manager { self.reconcile(&managers, &mut retiring_since).await } else { Ok(()) };
             drop(running);

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 
 use super::addresses::Addresses;
 use crate::options::Options;
@@ -48,4 +49,7 @@ pub trait Features: Debug + Send + Sync {
 
     /// Removes the cluster's tasks, networks and router from this host. It can be repeated.
     fn remove(&self) -> BoxFuture<'_, ()>;
+
+    /// Makes the volumes that have an ID of the cluster this host's own. It can be repeated.
+    fn disown_volumes(&self) -> BoxFuture<'_, Result<(), Status>>;
 }

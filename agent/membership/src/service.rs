@@ -49,7 +49,7 @@ impl Shared {
         if !self.controller.is_locked() {
             return Err(Status::failed_precondition("swarm is not locked"));
         }
-        self.controller.run("unlock", key).await.map_err(|error| match error {
+        self.controller.run("unlock", &[], key).await.map_err(|error| match error {
             Error::Failed(why) => Status::invalid_argument(format!("invalid key: {why}")),
             other => failed(other),
         })?;
@@ -64,6 +64,18 @@ impl LocalCluster for Swarm {
     async fn init_cluster(&self, request: Request<v1::InitClusterRequest>) -> Reply<v1::InitClusterResponse> {
         let shared = Arc::clone(&self.0);
         detached(async move { Box::pin(shared.init(request.into_inner())).await }).await
+    }
+
+    async fn plan_restore(&self, request: Request<v1::RestoreSource>) -> Reply<v1::RestorePlan> {
+        self.0.plan_restore(&request.into_inner()).await.map(Response::new)
+    }
+
+    async fn restore_cluster(
+        &self,
+        request: Request<v1::RestoreClusterRequest>,
+    ) -> Reply<v1::InitClusterResponse> {
+        let shared = Arc::clone(&self.0);
+        detached(async move { Box::pin(shared.restore(request.into_inner())).await }).await
     }
 
     async fn join_cluster(&self, request: Request<v1::JoinClusterRequest>) -> Reply<v1::JoinClusterResponse> {

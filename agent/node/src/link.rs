@@ -1,5 +1,7 @@
 //! The state of the session with the controller, for the other parts of the agent.
 
+use std::sync::LazyLock;
+
 use proto::v1::Managers;
 
 /// The state of the session with the controller.
@@ -17,4 +19,17 @@ pub struct Link {
     pub managers: Option<Managers>,
     /// `host:port` of this node, as the last session registered it.
     pub address: String,
+    /// The cluster has refused this host, because it has a copy of the disk of a node that is running.
+    pub is_clone: bool,
+    /// When the cluster was created or last restored, in ms; 0 until a controller has said.
+    pub lineage: u64,
+}
+
+/// The subject of the problem that a later copy of the node's cluster is running. It ends with the session.
+pub const LATER_COPY: &str = "later copy of the cluster";
+
+/// Tells this process from any other that has the node's certificate. It is empty if the kernel gives no random numbers.
+pub fn instance_id() -> &'static str {
+    static ID: LazyLock<String> = LazyLock::new(|| agent_engine::new_id().unwrap_or_default());
+    &ID
 }

@@ -45,6 +45,8 @@ const TUNNEL_SOCKET: &str = "tunnel.sock";
 const SUBJECT: &str = "networks";
 /// Between two attempts to configure the host after the kernel refused, or lost its answer.
 const RETRY: Duration = Duration::from_secs(5);
+/// Longer than the leader takes to refuse a clone, and shorter than the supervisor waits before it resumes tasks.
+const MOVED_DELAY: Duration = Duration::from_secs(8);
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
@@ -98,6 +100,37 @@ struct State {
 impl Fabric {
     /// Goes on with what the last agent in this data directory knew.
     pub async fn open(engine: Engine, publisher: Publisher, options: &Options) -> Self {
+        let fabric = Self::new(engine, publisher, options);
+        if fabric.inner.load().await {
+            fabric.inner.renew(&mut *fabric.inner.state.lock().await).await;
+        }
+        fabric
+    }
+
+    /// As [`Fabric::open`], but a host that has booted at another address first gives the controllers time to answer. It may
+    /// be a clone, and its first packet would draw the original's tunnels to it.
+    pub async fn open_unless_moved(engine: Engine, publisher: Publisher, options: &Options) -> Self {
+        let has_running = engine
+            .list()
+            .iter()
+            .any(|container| container.config.task.is_some() && container.state.is_alive());
+        let fabric = Self::new(engine, publisher, options);
+        if !fabric.inner.load().await {
+            return fabric;
+        }
+
+        let mut state = fabric.inner.state.lock().await;
+        let has_moved = state.known.data_address(&state.own).is_some_and(|address| !dial::is_local(address));
+        if has_moved && !has_running {
+            fabric.inner.renew_later(&mut state, MOVED_DELAY);
+        } else {
+            fabric.inner.renew(&mut state).await;
+        }
+        drop(state);
+        fabric
+    }
+
+    fn new(engine: Engine, publisher: Publisher, options: &Options) -> Self {
         let file = options.data_dir.join(FILE);
         let port = options.data_port;
         let names = engine.names().clone();
@@ -123,13 +156,6 @@ impl Fabric {
         };
         let fabric = Self { inner: Arc::new(inner) };
         tokio::spawn(paths::avoid_broken(Arc::downgrade(&fabric.inner), fabric.connectivity()));
-        if let Some((Record { node_id, port, .. }, known)) = Record::read(&fabric.inner.file).await {
-            let mut state = fabric.inner.state.lock().await;
-            state.own = node_id;
-            state.known = known;
-            state.port = port;
-            fabric.inner.renew(&mut state).await;
-        }
         fabric
     }
 
@@ -210,6 +236,19 @@ impl Fabric {
 }
 
 impl Inner {
+    /// Takes in the file, if there is one, without changing the host.
+    async fn load(&self) -> bool {
+        let Some((Record { node_id, port, .. }, known)) = Record::read(&self.file).await else {
+            return false;
+        };
+
+        let mut state = self.state.lock().await;
+        state.own = node_id;
+        state.known = known;
+        state.port = port;
+        true
+    }
+
     fn key(&self) -> Option<PrivateKey> {
         let key = PrivateKey::kept(&self.key);
         problems::track("tunnel key", "this node cannot encrypt traffic", &key);
@@ -258,14 +297,19 @@ impl Inner {
 
     /// On an idle cluster no next message comes.
     fn retry_later(self: &Arc<Self>, state: &mut State, error: &NetworkError) {
-        state.is_behind = true;
         tracing::debug!(error = describe(error), "cannot configure the cluster's networks; retrying");
+        self.renew_later(state, RETRY);
+    }
+
+    /// Configures the host after `delay`, unless a message of the controller has done so by then.
+    fn renew_later(self: &Arc<Self>, state: &mut State, delay: Duration) {
+        state.is_behind = true;
         if std::mem::replace(&mut state.is_retry_due, true) {
             return;
         }
         let inner = Arc::downgrade(self);
         tokio::spawn(async move {
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(delay).await;
             let Some(inner) = inner.upgrade() else { return };
             let mut state = inner.state.lock().await;
             state.is_retry_due = false;

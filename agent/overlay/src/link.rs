@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use agent_engine::problems;
 use agent_identity::directory;
-use agent_node::link::Link;
+use agent_node::link::{self, Link};
 use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1::node_link_server::NodeLink;
-use proto::v1::{AnnounceControllersRequest, AnnounceControllersResponse, RelayedBytes};
+use proto::v1::{
+    AnnounceControllersRequest, AnnounceControllersResponse, GetInstanceRequest, GetInstanceResponse,
+    RelayedBytes,
+};
 use proto::{Reply, Responses, Streaming};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
@@ -66,6 +70,20 @@ impl NodeLink for LinkApi {
             link.controllers.truncate(MAX_CONTROLLERS);
             is_news
         });
-        Ok(Response::new(AnnounceControllersResponse {}))
+
+        let link = self.0.borrow();
+        let is_later_copy = link.connected && (1..request.get_ref().lineage).contains(&link.lineage);
+        if let Some(address) = announced.first().filter(|_| is_later_copy) {
+            let summary = format!(
+                "a copy of this cluster that was restored from its backup runs at {address}. Replace no node until you have \
+                 ended one of the two, with `ctl cluster leave --force` on its hosts"
+            );
+            problems::incident(link::LATER_COPY, summary);
+        }
+        Ok(Response::new(AnnounceControllersResponse { has_session: link.connected }))
+    }
+
+    async fn get_instance(&self, _: Request<GetInstanceRequest>) -> Reply<GetInstanceResponse> {
+        Ok(Response::new(GetInstanceResponse { instance_id: link::instance_id().to_owned() }))
     }
 }

@@ -62,6 +62,8 @@ pub struct Session {
     pub identity: watch::Receiver<Arc<Identity>>,
     /// Told when the certificate is to be renewed at once.
     pub renew: Arc<Notify>,
+    /// Ends the current session, so that an expired certificate can be renewed.
+    pub reconnect: Arc<Notify>,
     /// This node.
     pub node: Node,
     /// Told what the cluster wants of this node.
@@ -114,6 +116,13 @@ impl Session {
                 self.link.send_modify(|link| link.connected = false);
                 backoff.reset();
                 logged = None;
+            }
+            if let Err(error) = &ended
+                && error.is_of_clone()
+            {
+                warn!("the cluster has refused this host: {error}");
+                self.link.send_modify(|link| link.is_clone = true);
+                return;
             }
             if ended.as_ref().is_err_and(SessionError::is_of_old_certificate) {
                 self.renew.notify_one();

@@ -12,7 +12,7 @@ use super::abilities::Abilities;
 use super::address::Addresses;
 
 /// The newest generation of specifications that this agent runs as they are meant.
-const GENERATION: u32 = 19;
+const GENERATION: u32 = 20;
 
 /// How this node introduces itself.
 pub(crate) fn register(node: &Node, addresses: &Addresses, abilities: Abilities) -> Register {
@@ -21,6 +21,7 @@ pub(crate) fn register(node: &Node, addresses: &Addresses, abilities: Abilities)
         address: addresses.api.clone(),
         data_address: addresses.data.map(|address| address.to_string()).unwrap_or_default(),
         local_address: addresses.source.map(|address| address.to_string()).unwrap_or_default(),
+        instance_id: agent_node::link::instance_id().to_owned(),
         host_secret: secret(&node.data_dir),
         metrics_address: node.metrics_address.map(|address| address.to_string()).unwrap_or_default(),
         labels: node.labels.clone().into_iter().collect(),
@@ -44,7 +45,7 @@ pub(crate) fn register(node: &Node, addresses: &Addresses, abilities: Abilities)
 
 /// The secret that identifies this host when it joins again; empty if it cannot be stored.
 fn secret(data_dir: &Path) -> String {
-    let path = data_dir.join("host-secret");
+    let path = data_dir.join(agent_membership::HOST_SECRET);
     let create =
         || agent_engine::new_id().ok().filter(|secret| store::write(&path, secret.as_bytes()).is_ok());
     fs::read_to_string(&path).ok().or_else(create).unwrap_or_default()

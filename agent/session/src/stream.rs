@@ -4,11 +4,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use agent_cluster_volumes::ClusterVolumes;
+use agent_engine::problems;
 use agent_identity::Identity;
 use agent_identity::tls::{self, DialError};
 use agent_monitoring::usage::load;
 use agent_node::host;
-use agent_node::link::Link;
+use agent_node::link::{LATER_COPY, Link};
 use agent_overlay::fabric::Fabric;
 use agent_routes::router::Router;
 use agent_task::assignment::{AssignmentSet, ChainError};
@@ -17,7 +18,7 @@ use proto::Streaming;
 use proto::v1::dispatch_client::DispatchClient;
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
-use proto::v1::{Assignments, Heartbeat, Report, SessionRequest, SessionResponse, Welcome};
+use proto::v1::{Assignments, ErrorReason, Heartbeat, Report, SessionRequest, SessionResponse, Welcome};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinError;
@@ -67,6 +68,8 @@ pub(crate) enum SessionError {
     Address,
     #[error("reconnecting to report what this node can do with volumes")]
     Abilities,
+    #[error("reconnecting to renew this node's certificate, which has expired")]
+    Expired,
     #[error(transparent)]
     Chain(#[from] ChainError),
     #[error("cannot apply the assignments: {0}")]
@@ -74,6 +77,15 @@ pub(crate) enum SessionError {
 }
 
 impl SessionError {
+    /// Whether the cluster has refused this host because another one is running as this node.
+    pub(super) fn is_of_clone(&self) -> bool {
+        let Self::Status(status) = self else { return false };
+        status
+            .metadata()
+            .get("roadstead-reason")
+            .is_some_and(|reason| reason == ErrorReason::NodeIsClone.as_str_name())
+    }
+
     /// Whether this node needs another certificate: the root was replaced while it was away, or it is not in this cluster.
     pub(super) fn is_of_old_certificate(&self) -> bool {
         match self {
@@ -109,12 +121,15 @@ pub(crate) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     let controller = peer.map(|peer| peer.to_string());
     info!(node = welcome.node_name, controller, "in session");
     let managers = session.link.borrow().managers.clone();
+    problems::clear(LATER_COPY);
     session.link.send_replace(Link {
+        lineage: 0,
         managers,
         address: addresses.api.clone(),
         node_id: welcome.node_id.clone(),
         node_name: welcome.node_name.clone(),
         connected: true,
+        is_clone: false,
         controllers: welcome.controllers.clone(),
     });
     let _sampling = start_sampling(session, workers, up.clone(), &welcome);
@@ -129,6 +144,7 @@ pub(crate) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     tokio::select! {
         ended = converse(session, workers, &up, &mut down, &welcome) => ended,
         () = has_other_roots(session, &identity) => Err(SessionError::OtherRoots),
+        () = session.reconnect.notified() => Err(SessionError::Expired),
         () = disk_changes(session, disk) => Err(SessionError::Disk),
         () = addresses.changed() => Err(SessionError::Address),
         Ok(()) = AbortOnDropHandle::new(workers.spawn(abilities.changed())) => Err(SessionError::Abilities),
@@ -247,6 +263,11 @@ async fn apply(
             link.controllers = addresses;
             link.managers = Some(managers);
         });
+    }
+    if let Some(told) = &assignments.volumes {
+        session
+            .link
+            .send_if_modified(|link| std::mem::replace(&mut link.lineage, told.lineage) != told.lineage);
     }
     let complete = assignments.complete;
     let networks = assignments.fabric.take();

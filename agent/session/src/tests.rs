@@ -179,6 +179,7 @@ impl Bench {
         let session = Session {
             identity,
             renew,
+            reconnect: Arc::default(),
             node,
             duties: Duties {
                 registry: None,

@@ -1,7 +1,7 @@
 //! The [`World`] that is made of the engine: each task is one container, which
 //! carries the task's id, so that it is found again by whoever comes next.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -30,6 +30,7 @@ use tracing::warn;
 
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
+use super::resumable::Resumable;
 use super::world::{Failure, World};
 use super::{archive, drain, file, generic, hook, probe, stack, writers};
 
@@ -46,6 +47,7 @@ pub struct Containers {
     link: watch::Receiver<Link>,
     volumes: ClusterVolumes,
     fabric: Fabric,
+    resumable: Resumable,
 }
 
 impl Containers {
@@ -59,7 +61,8 @@ impl Containers {
         volumes: ClusterVolumes,
         fabric: Fabric,
     ) -> Self {
-        Self { engine, fetcher, publisher, neighbours, link, volumes, fabric }
+        let resumable = Resumable::open(&engine.config().data_dir);
+        Self { engine, fetcher, publisher, neighbours, link, volumes, fabric, resumable }
     }
 
     fn find(&self, task_id: &str) -> Option<Arc<Container>> {
@@ -340,6 +343,53 @@ impl World for Containers {
         if let Err(reason) = self.hold(&config.ports).await {
             self.stop(&task.task_id).await?;
             return Err(reason.into());
+        }
+        Ok(())
+    }
+
+    fn set_resumable(&self, task_id: &str, may_resume: bool) {
+        self.resumable.set(task_id, may_resume);
+    }
+
+    fn keep_resumable_only(&self, task_ids: &BTreeSet<&str>) {
+        self.resumable.clear_except(|id| task_ids.contains(id));
+    }
+
+    fn tasks_to_resume(&self) -> Vec<String> {
+        let containers = self.engine.list();
+        let resumable = self.resumable.ids();
+
+        let newest = stack::last_started_of_each_slot(&containers);
+        let taken_down = newest.into_iter().filter(|container| container.taken_down);
+        taken_down
+            .filter_map(|container| container.config.task.clone())
+            .filter(|id| resumable.contains(id))
+            .collect()
+    }
+
+    fn can_resume(&self, task_id: &str) -> bool {
+        let Link { node_id, connected, is_clone, .. } = self.link.borrow().clone();
+        // Once there is a session, its assignments are on their way.
+        if node_id.is_empty() || is_clone || connected {
+            return false;
+        }
+
+        let Some(container) = self.find(task_id) else { return false };
+        self.check_disks(&container.config).is_ok()
+            && self.volumes.writes_only_to_this_host(&container.config.mounts)
+            && !writers::is_replaced_by_compose(&self.engine, &container)
+    }
+
+    async fn resume(&self, task_id: &str) -> Result<(), Failure> {
+        // It may have queued since it was last checked.
+        let container = self.find(task_id).filter(|_| self.can_resume(task_id));
+        let Some(container) = container else { return Ok(()) };
+
+        self.engine.start_with(task_id, Vec::new(), None).await.map_err(|error| start_failure(&error))?;
+        if !container.config.ports.is_empty()
+            && let Err(error) = self.publisher.refresh().await
+        {
+            warn!(error = describe(&error), "published ports are not up to date");
         }
         Ok(())
     }

@@ -2,10 +2,10 @@
 //! move of one task; [`supervisor`] makes the moves, one at a time per task, on
 //! a [`world::World`]; [`container`] is the world made of the engine.
 //!
-//! Nothing is stored here. What a task has come to is read from its container,
-//! which carries the task's id, so an agent that was killed goes on from what it
-//! finds. Deliberately absent: restarting. A task is one-shot; the controller
-//! makes a new one.
+//! What a task has come to is read from its container, which carries the task's
+//! id, so an agent that was killed goes on from what it finds. A task is one-shot;
+//! the controller makes a new one. The one exception is a host that boots while no
+//! controller answers, and only the list of the tasks that it then resumes is stored.
 #![forbid(unsafe_code)]
 
 mod admission;
@@ -18,6 +18,7 @@ mod hook;
 mod names;
 mod probe;
 pub mod report;
+mod resumable;
 mod stack;
 pub mod supervisor;
 mod work;

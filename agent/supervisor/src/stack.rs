@@ -1,6 +1,7 @@
 //! What makes the task of a stack behave as its container would under Compose: its rights, its own names, and the
 //! anonymous volumes that its slot keeps.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_engine::volume::Slot;
@@ -81,4 +82,20 @@ pub(crate) fn last_started<'a>(slot: &Slot, containers: &'a [Arc<Container>]) ->
     let containers = containers.iter().map(Arc::as_ref).filter(is_of_slot);
     let started = containers.filter(|container| container.started_at_ms.is_some());
     started.max_by_key(|container| (container.state.is_alive(), container.started_at_ms))
+}
+
+/// [`last_started`] for all slots that have a container here, also those of services outside of stacks.
+pub(crate) fn last_started_of_each_slot(containers: &[Arc<Container>]) -> Vec<&Container> {
+    let rank = |container: &Container| (container.state.is_alive(), container.started_at_ms);
+    let mut by_slot: BTreeMap<&str, &Container> = BTreeMap::new();
+
+    for container in containers.iter().filter(|container| container.config.task.is_some()) {
+        // Of `SERVICE.SLOT.TASK`.
+        let Some((slot, _)) = container.name.rsplit_once('.') else { continue };
+        let newest = by_slot.entry(slot).or_insert(container);
+        if rank(container) > rank(newest) {
+            *newest = container;
+        }
+    }
+    by_slot.into_values().collect()
 }

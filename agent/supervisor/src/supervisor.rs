@@ -3,6 +3,8 @@
 //! comes back as a message. Fed by the session (what is wanted), by the engine's
 //! events (what happened) and by its own work (what was done).
 
+mod resume;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +61,7 @@ impl Handle {
 
 /// Starts a supervisor over `world`; it adopts every task that has a container
 /// there, leaves those alone until the controller was heard, and ends with `stop`.
+/// If no controller is heard, it resumes the tasks that went down with the host.
 pub fn start<W: World>(world: Arc<W>, reports: Reports, stop: CancellationToken) -> Handle {
     let (messages, inbox) = mpsc::channel(QUEUE);
     let entries: BTreeMap<_, _> = world.tasks().into_iter().map(|id| (id, Entry::default())).collect();
@@ -66,6 +69,8 @@ pub fn start<W: World>(world: Arc<W>, reports: Reports, stop: CancellationToken)
         info!(tasks = entries.len(), "adopted the containers of tasks");
     }
     let supervisor = Supervisor {
+        to_resume: resume::plan(world.as_ref()),
+        has_assignments: CancellationToken::new(),
         world,
         reports,
         entries,
@@ -161,6 +166,9 @@ struct Supervisor<W> {
     blocked: BTreeSet<String>,
     /// Those, and tasks that wait to become healthy.
     polled: BTreeSet<String>,
+    to_resume: resume::Plan,
+    /// Fires with the first assignments.
+    has_assignments: CancellationToken,
 }
 
 impl<W: World> Supervisor<W> {
@@ -170,7 +178,10 @@ impl<W: World> Supervisor<W> {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                _ = poll.tick(), if !self.polled.is_empty() => self.drive_all(self.polled.clone()),
+                _ = poll.tick(), if !self.polled.is_empty() || !self.to_resume.is_empty() => {
+                    self.resume_due();
+                    self.drive_all(self.polled.clone());
+                }
                 message = inbox.recv() => match message {
                     Some(Message::Assigned(change)) => self.assign(change).await,
                     Some(Message::Touched(id)) => self.drive(&id),
@@ -201,17 +212,20 @@ impl<W: World> Supervisor<W> {
 
     /// Takes in the whole message before any task moves, so that the order within it does not matter.
     async fn assign(&mut self, change: Change) {
+        self.stop_resuming();
         let is_whole = matches!(change, Change::Whole(_));
         let (update, mut changed) = match change {
             Change::Whole(update) => {
                 self.world.adopt_logs(&update);
                 let named: BTreeSet<&str> = update.iter().map(|task| task.task_id.as_str()).collect();
+                self.world.keep_resumable_only(&named);
                 let gone = self.entries.keys().filter(|id| !named.contains(id.as_str())).cloned().collect();
                 (update, gone)
             }
             Change::Part { update, remove } => (update, remove),
         };
         for id in &changed {
+            self.world.set_resumable(id, false);
             if let Some(entry) = self.entries.get_mut(id) {
                 entry.disown(id);
             }
@@ -244,6 +258,7 @@ impl<W: World> Supervisor<W> {
         let id = task.task_id.clone();
         let heard = task.state();
         let desired = Desired::from(task.desired_state());
+        self.world.set_resumable(&id, task.may_resume && desired == Desired::Running);
         let entry = self.entries.entry(id.clone()).or_default();
         entry.want(task, desired);
         if entry.state() > TaskState::Preparing {

@@ -1,6 +1,7 @@
 //! What the supervisor acts on: the containers of this host's tasks, or in tests
 //! something that behaves like them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::v1::TaskAssignment;
@@ -65,6 +66,27 @@ pub trait World: Send + Sync + 'static {
 
     /// Starts the container. When this answers, its published ports lead to it.
     fn start(&self, task: Arc<TaskAssignment>) -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// Records whether a task may be resumed after the next boot.
+    fn set_resumable(&self, _task_id: &str, _may_resume: bool) {}
+
+    /// Forgets that for all tasks but these.
+    fn keep_resumable_only(&self, _task_ids: &BTreeSet<&str>) {}
+
+    /// The recorded tasks whose containers went down with the host, and are the newest of their slots.
+    fn tasks_to_resume(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Whether nothing keeps the container of such a task from starting now.
+    fn can_resume(&self, _task_id: &str) -> bool {
+        false
+    }
+
+    /// Starts the container of such a task again.
+    fn resume(&self, _task_id: &str) -> impl Future<Output = Result<(), Failure>> + Send {
+        async { Ok(()) }
+    }
 
     /// Runs commands in the running container, until one fails.
     fn run_hooks(

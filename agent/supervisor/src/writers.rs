@@ -3,6 +3,7 @@
 use agent_engine::{Container, Engine};
 use agent_task::overlap::{Data, Writer};
 use container_spec::mount::{Kind, Mount};
+use container_spec::task::STACK_LABEL;
 
 const COMPOSE_PROJECT_LABEL: &str = "com.docker.compose.project";
 
@@ -13,6 +14,18 @@ pub fn writers(engine: &Engine) -> Vec<Writer> {
         .iter()
         .filter_map(|container| writer(container))
         .collect()
+}
+
+/// Whether somebody has started the task's stack with `docker compose`, on data that the task would write too.
+pub(crate) fn is_replaced_by_compose(engine: &Engine, container: &Container) -> bool {
+    let Some(stack) = container.config.labels.get(STACK_LABEL) else { return false };
+    let Some(own) = writer(container) else { return false };
+
+    writers(engine).iter().any(|other| {
+        let is_of_compose = other.task.is_none() && other.compose_project.as_ref() == Some(stack);
+        let shares_data = other.data.iter().any(|theirs| own.data.iter().any(|data| data.overlaps(theirs)));
+        other.is_running && is_of_compose && shares_data
+    })
 }
 
 fn writer(container: &Container) -> Option<Writer> {

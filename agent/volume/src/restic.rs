@@ -8,7 +8,8 @@ use std::io::{PipeReader, PipeWriter};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use container_spec::mount::backup::{Keys, ORDER_TAG, PASSWORD};
+use container_spec::mount::backup::{INTERIM_TAG, Keys, ORDER_TAG, PASSWORD};
+use container_spec::mount::lineage::{LINEAGE_TAG, UNTAGGED};
 use data_gate::{Act, Permit};
 use disk::{Level, Room};
 use serde::Deserialize;
@@ -99,7 +100,17 @@ impl Backup {
 
     /// Whether nothing was known to be missing when it was made.
     pub fn is_complete(&self) -> bool {
-        !self.has_tag(INCOMPLETE)
+        !self.has_tag(INCOMPLETE) && !self.is_interim()
+    }
+
+    /// Whether it is of the cluster's state, and only bridges the time until that is saved again.
+    pub fn is_interim(&self) -> bool {
+        self.has_tag(INTERIM_TAG)
+    }
+
+    /// The lineage of the cluster that made it.
+    pub fn lineage(&self) -> u64 {
+        self.number_after(LINEAGE_TAG).unwrap_or(UNTAGGED)
     }
 
     fn has_tag(&self, wanted: &str) -> bool {
@@ -124,6 +135,10 @@ pub struct NewBackup {
     pub is_restored: bool,
     /// The opposite of [`Backup::is_complete`].
     pub is_incomplete: bool,
+    /// As [`Backup::is_interim`].
+    pub is_interim: bool,
+    /// As [`Backup::lineage`].
+    pub lineage: u64,
     /// As [`Backup::instant_ms`].
     pub instant_ms: Option<u64>,
     /// The highest [`Backup::order_ms`] of the backups that it follows.
@@ -133,12 +148,18 @@ pub struct NewBackup {
 impl NewBackup {
     fn tags(&self, now_ms: u64) -> Vec<String> {
         let mut tags = vec![format!("{ORDER_TAG}{}", now_ms.max(self.follows_ms.saturating_add(1)))];
-        for (applies, tag) in
-            [(self.is_draft, DRAFT), (self.is_restored, RESTORED), (self.is_incomplete, INCOMPLETE)]
-        {
+        for (applies, tag) in [
+            (self.is_draft, DRAFT),
+            (self.is_restored, RESTORED),
+            (self.is_incomplete, INCOMPLETE),
+            (self.is_interim, INTERIM_TAG),
+        ] {
             if applies {
                 tags.push(tag.to_owned());
             }
+        }
+        if self.lineage != UNTAGGED {
+            tags.push(format!("{LINEAGE_TAG}{}", self.lineage));
         }
         if let Some(at) = self.instant_ms {
             tags.push(format!("{INSTANT}{at}"));
@@ -161,6 +182,7 @@ pub struct Repository {
     location: String,
     keys: Keys,
     cache: PathBuf,
+    is_read_only: bool,
 }
 
 fn create_private(directory: &Path) -> Result<(), Error> {
@@ -200,7 +222,13 @@ impl Repository {
     pub fn new(location: &str, secret: &[u8], cache: PathBuf) -> Result<Self, Error> {
         let keys = Keys::parse(secret)
             .map_err(|why| Error::Refused(format!("the backup's secret is invalid: {why}")))?;
-        Ok(Self { location: location.to_owned(), keys, cache })
+        Ok(Self { location: location.to_owned(), keys, cache, is_read_only: false })
+    }
+
+    /// With `true`, not even a lock is written to it or removed.
+    #[must_use]
+    pub fn read_only(self, is_read_only: bool) -> Self {
+        Self { is_read_only, ..self }
     }
 
     /// The repository's folder, or its address in S3.
@@ -228,7 +256,8 @@ impl Repository {
             run.arg("--no-cache")
         };
         if let Some(folder) = self.folder() {
-            run = run.writable(folder, folder);
+            run =
+                if self.is_read_only { run.read_only(folder, folder) } else { run.writable(folder, folder) };
         }
 
         run.command.envs(&self.keys.store).env(PASSWORD, &self.keys.password);
@@ -340,15 +369,19 @@ impl Repository {
         Ok(all)
     }
 
-    /// Deletes the drafts of `owner`, which are no backups, and returns its backups, oldest first.
-    pub async fn drop_drafts(&self, owner: &str) -> Result<Vec<Backup>, Error> {
-        let mut own = self.list_with_drafts().await?;
-        own.retain(|backup| backup.owner == owner);
+    /// Deletes the drafts of `owner` that `is_own` accepts, and returns all backups of `owner`, oldest first.
+    pub async fn drop_drafts(
+        &self,
+        owner: &str,
+        is_own: impl Fn(&Backup) -> bool,
+    ) -> Result<Vec<Backup>, Error> {
+        let mut all = self.list_with_drafts().await?;
+        all.retain(|backup| backup.owner == owner);
 
-        let drafts: Vec<String> =
-            own.extract_if(.., |backup| backup.has_tag(DRAFT)).map(|draft| draft.id).collect();
-        self.forget(&drafts).await?;
-        Ok(own)
+        let drafts = all.extract_if(.., |backup| backup.has_tag(DRAFT));
+        let own: Vec<String> = drafts.filter(|draft| is_own(draft)).map(|draft| draft.id).collect();
+        self.forget(&own).await?;
+        Ok(all)
     }
 
     /// Deletes backups for good. Their space is free after [`Repository::prune`].
@@ -371,8 +404,28 @@ impl Repository {
 
     /// Reads and checks all its data.
     pub async fn verify(&self) -> Result<(), Error> {
-        let check = ["check", "--quiet", "--read-data"];
-        match self.run(self.restic()?.args(check), &[]).await {
+        self.check("--read-data").await
+    }
+
+    /// Reads and checks one of so many parts of its data. It takes no lock, so a backup or retention that runs meanwhile
+    /// may make it fail.
+    pub async fn sample(&self, part: u32, parts: u32) -> Result<(), Error> {
+        let subset = format!("--read-data-subset={part}/{parts}");
+        self.run(self.restic()?.args(["check", "--quiet", "--no-lock", &subset]), &[]).await.map(drop)
+    }
+
+    /// As [`Repository::sample`], with the repository to itself.
+    pub async fn verify_part(&self, part: u32, parts: u32) -> Result<(), Error> {
+        self.check(&format!("--read-data-subset={part}/{parts}")).await
+    }
+
+    async fn check(&self, extent: &str) -> Result<(), Error> {
+        let mut check = vec!["check", "--quiet", extent];
+        if self.is_read_only {
+            check.push("--no-lock");
+        }
+
+        match self.run(self.restic()?.args(&check), &[]).await {
             // A full store has no room for a lock, and so nothing else can start to write to it either.
             Err(error) if error.is_full() => {
                 self.run(self.restic()?.args(check).args(["--no-lock", "--no-cache"]), &[]).await.map(drop)

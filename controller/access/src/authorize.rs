@@ -13,7 +13,7 @@ use controller_base::caller::Caller;
 use controller_base::telemetry;
 use controller_ca::tls::Peer;
 use controller_ca::{PeerName, Role, fingerprint};
-use controller_core::{ADMIN, State, UserRole};
+use controller_core::{ADMIN, Node, State, UserRole};
 use futures::future::BoxFuture;
 use proto::rules::{self, Callers, Daemon, Rpc};
 use tonic::body::Body;
@@ -25,8 +25,14 @@ use crate::audit::{self, acts_on_a_node};
 use crate::revoke::{self, Rights};
 use crate::{Context, forward, grant, scope};
 
-/// Authorises one call. If it counts as a user's, returns that user.
-fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Result<Option<Caller>, Status> {
+/// Authorises one call. If it counts as a user's, returns that user. `is_up` tells whether a node is connected now.
+fn check(
+    path: &str,
+    peer: Option<&Peer>,
+    state: &State,
+    now: SystemTime,
+    is_up: impl Fn(&Node) -> bool,
+) -> Result<Option<Caller>, Status> {
     let Some(rpc) = Rpc::find(path).filter(|rpc| rpc.is_offered_by(Daemon::Controller)) else {
         return Err(Status::unimplemented(format!(
             "this controller does not know {path}; if it runs an earlier version, upgrade it first"
@@ -47,7 +53,7 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
     {
         return Err(revoke::session_ended());
     }
-    if has_expired && !may_use_expired(rpc, name, state) {
+    if has_expired && !may_use_expired(rpc, name, state, is_up) {
         return Err(Status::unauthenticated(
             "the client certificate of this connection has expired; connect again with a renewed one",
         ));
@@ -76,10 +82,10 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
 }
 
 /// A node whose certificate expired while it was away can renew it, unless another host is up under its ID.
-fn may_use_expired(rpc: &Rpc, name: &PeerName, state: &State) -> bool {
+fn may_use_expired(rpc: &Rpc, name: &PeerName, state: &State, is_up: impl Fn(&Node) -> bool) -> bool {
     let node = name.id.parse().ok().and_then(|id| state.node(&id));
     let is_renewal = rpc.accepts_old_certificate && rpc.admits(Callers::Nodes) && name.role == Role::Node;
-    is_renewal && node.is_none_or(|node| !node.is_ready())
+    is_renewal && node.is_none_or(|node| !is_up(node))
 }
 
 /// A certificate of a retired root can be renewed by a user, and by a node that was away during the rotation.
@@ -194,7 +200,10 @@ where
         let rpc = Rpc::find(path);
         let peer = request.extensions().get::<Peer>();
         let name = peer.and_then(|peer| Some(peer.verified.as_ref()?.name.clone()));
-        let caller = match check(path, peer, &state, SystemTime::now()) {
+        // Not by the State, in which nodes are still ready when the whole cluster was off. Only the leader has sessions, and
+        // it checks a forwarded call again.
+        let is_up = |node: &Node| context.observations.has_session(&node.id);
+        let caller = match check(path, peer, &state, SystemTime::now(), is_up) {
             Ok(caller) => caller,
             Err(status) => {
                 let who = name.as_ref().map(ToString::to_string);

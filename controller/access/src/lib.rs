@@ -21,6 +21,7 @@ use controller_base::ids::SharedIds;
 use controller_ca::Ca;
 use controller_ca::node_client::NodeClients;
 use controller_consensus::store::Store;
+use controller_overlay::node_health::Observations;
 use proto::v1;
 
 /// The handles that this feature needs. Clones are cheap.
@@ -36,6 +37,8 @@ pub struct Context {
     pub nodes: NodeClients,
     /// Connections to other controllers.
     pub controllers: NodeClients,
+    /// Knows which nodes have a session.
+    pub observations: Observations,
     /// Tells long calls that the controller stops.
     pub closing: Closing,
 }

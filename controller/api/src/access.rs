@@ -110,8 +110,8 @@ pub fn check_spec(
     })
 }
 
-/// Refuses a service of a preview that could change what others have. No role or rule allows that.
-pub fn check_preview(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
+/// What a service asks of its host that no preview gets, apart from its mounts.
+pub fn beyond_previews(spec: &ServiceSpec) -> Vec<String> {
     /// Mounts are judged by what they are. The others reach no data.
     const TOLERATED: [&str; 7] = [
         "mount=",
@@ -122,12 +122,17 @@ pub fn check_preview(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> 
         "capability=SYS_NICE",
         "capability=SYS_PTRACE",
     ];
+    let asked = host_access::asked(&convert::spec_to_wire(spec)).into_iter();
+    asked.filter(|asked| !TOLERATED.iter().any(|prefix| asked.starts_with(prefix))).collect()
+}
+
+/// Refuses a service of a preview that could change what others have. No role or rule allows that.
+pub fn check_preview(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     if !state.is_preview(spec.stack()) {
         return Ok(());
     }
     let mut found = controller_core::preview::isolation::violations(state, spec);
-    let of_hosts = host_access::asked(&convert::spec_to_wire(spec)).into_iter();
-    found.extend(of_hosts.filter(|asked| !TOLERATED.iter().any(|prefix| asked.starts_with(prefix))));
+    found.extend(beyond_previews(spec));
     if found.is_empty() {
         return Ok(());
     }

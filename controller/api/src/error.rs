@@ -73,6 +73,14 @@ pub enum ApiError {
     /// Another session of the same node took over.
     #[error("another session of this node took over")]
     Superseded,
+    /// The caller has the certificate of a node that is running on another host.
+    #[error("this host has a copy of the disk of node {name}, which is running at {address}")]
+    Clone {
+        /// The node's name.
+        name: String,
+        /// The node's address.
+        address: String,
+    },
     /// The agent broke the order of messages.
     #[error("{0}")]
     Protocol(&'static str),
@@ -99,7 +107,7 @@ impl From<ApiError> for Status {
             ApiError::Field(_) | ApiError::Protocol(_) => Code::InvalidArgument,
             ApiError::NotFound { .. } => Code::NotFound,
             ApiError::Denied(_) | ApiError::RoleTooLow { .. } => Code::PermissionDenied,
-            ApiError::HasRun | ApiError::Precondition(_) => Code::FailedPrecondition,
+            ApiError::HasRun | ApiError::Precondition(_) | ApiError::Clone { .. } => Code::FailedPrecondition,
             ApiError::Dial(_) | ApiError::NotLeading | ApiError::NoLeader | ApiError::ShuttingDown => {
                 Code::Unavailable
             }
@@ -118,10 +126,12 @@ impl From<ApiError> for Status {
             tracing::error!(%error, "an RPC failed");
         }
         let mut status = Self::new(code, error.to_string());
-        if let ApiError::RoleTooLow { .. } = error {
-            let reason = MetadataValue::from_static(ErrorReason::RoleTooLow.as_str_name());
-            status.metadata_mut().insert("roadstead-reason", reason);
-        }
+        let reason = match error {
+            ApiError::RoleTooLow { .. } => ErrorReason::RoleTooLow,
+            ApiError::Clone { .. } => ErrorReason::NodeIsClone,
+            _ => return status,
+        };
+        status.metadata_mut().insert("roadstead-reason", MetadataValue::from_static(reason.as_str_name()));
         status
     }
 }

@@ -11,6 +11,7 @@ pub mod host_access;
 pub mod redact;
 mod references;
 
+use controller_consensus::store::{Store, settled};
 use controller_core::finding::Observed;
 use futures::future::BoxFuture;
 
@@ -20,7 +21,51 @@ pub struct Feature {
     /// Served behind the access rules of the `.proto` files.
     pub services: Vec<proto::Service>,
     /// Run on every controller, leader or not. The controller stops when one of them ends.
-    pub loops: Vec<BoxFuture<'static, ()>>,
+    pub loops: Vec<Loop>,
+}
+
+/// Work that a feature does by itself. Each has to say whether a recovery holds it back.
+pub enum Loop {
+    /// It acts only within the cluster, so it always runs.
+    Internal(BoxFuture<'static, ()>),
+    /// It acts on the world or deletes something, such as alerts, git, certificates and backups. Only a leader does that.
+    /// It starts when a recovery is complete, and never in a rehearsal.
+    Held(BoxFuture<'static, ()>),
+}
+
+impl Loop {
+    /// Runs until the loop or the store ends.
+    pub async fn run(self, store: Store) {
+        match self {
+            Self::Internal(work) => work.await,
+            Self::Held(work) => {
+                if is_released(&store).await {
+                    work.await;
+                }
+            }
+        }
+    }
+}
+
+impl std::fmt::Debug for Loop {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(if matches!(self, Self::Held(_)) { "Held" } else { "Internal" })
+    }
+}
+
+/// Waits until this controller leads a cluster that is not held. Only a leader's State is sure to be complete.
+async fn is_released(store: &Store) -> bool {
+    let mut status = store.status_changes();
+    let mut changes = store.changes();
+    while status.wait_for(|status| status.leading).await.is_ok() {
+        if !controller_core::recovery::is_held(&store.state()) {
+            return true;
+        }
+        if settled(&mut changes).await.is_err() {
+            break;
+        }
+    }
+    false
 }
 
 impl std::fmt::Debug for Feature {

@@ -9,13 +9,15 @@ use std::time::SystemTime;
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_consensus::store::Store;
-use controller_core::{Command, Event, NodeId};
+use controller_core::command::recovery::RecoveryChange;
+use controller_core::recovery::{self, hosts};
+use controller_core::{Command, Event, NodeId, Timestamp};
 use proto::v1::identity_server::Identity;
 use proto::{Reply, v1};
 use tonic::{Request, Response};
 
-use crate::tls::Peer;
-use crate::{Context, PeerName, Role, VerifiedRequest, hash_secret};
+use crate::tls::{Peer, VerifiedPeer};
+use crate::{Context, LEAF_LIFE, PeerName, Role, VerifiedRequest, hash_secret};
 
 /// Longest fields that are looked at at all.
 const MAX_SECRET: usize = 256;
@@ -29,7 +31,7 @@ impl Identity for Context {
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Reply<v1::RenewResponse> {
-        let node = known_node(&self.store, request.extensions())?;
+        let node = returning_node(&self.store, request.extensions()).await?;
         Ok(Response::new(renew(self, node, &request.into_inner())?))
     }
 }
@@ -42,6 +44,9 @@ async fn issue(context: &Context, request: v1::IssueRequest) -> Result<v1::Issue
     let wished = request.node_name;
     if wished.len() > MAX_NAME {
         return Err(ApiError::Protocol("node_name: must be at most 256 bytes"));
+    }
+    if request.replaces {
+        make_way(context, &wished, &hash).await?;
     }
     let id = context.ids.node();
     let command = Command::AdmitNode { id, name: wished, token_hash: hash, at: clock() };
@@ -57,6 +62,20 @@ async fn issue(context: &Context, request: v1::IssueRequest) -> Result<v1::Issue
         cluster_id: context.ca.cluster_id().to_owned(),
         chain_der,
     })
+}
+
+/// Gives up the node that a joining host replaces. Its labels may open doors, so a token that never expires and that any
+/// worker has seen is not enough for that.
+async fn make_way(context: &Context, name: &str, token_hash: &str) -> Result<(), ApiError> {
+    let state = context.store.state();
+    if state.cluster().and_then(|cluster| cluster.swarm_token_promotes(token_hash)) == Some(false) {
+        let why = "Swarm's token for workers cannot replace a node; use one from `ctl cluster token`";
+        return Err(ApiError::Precondition(why.to_owned()));
+    }
+
+    let replace = RecoveryChange::ReplaceNode { name: name.to_owned() };
+    context.store.propose_checked(recovery::command(replace, clock())).await?;
+    Ok(())
 }
 
 fn renew(context: &Context, node: NodeId, request: &v1::RenewRequest) -> Result<v1::RenewResponse, ApiError> {
@@ -101,12 +120,16 @@ fn sign(context: &Context, node: NodeId, csr: VerifiedRequest) -> Result<Vec<Vec
     Ok(issued.chain.iter().map(|der| der.to_vec()).collect())
 }
 
+fn caller(extensions: &http::Extensions) -> Result<&VerifiedPeer, ApiError> {
+    let peer = extensions.get::<Peer>().and_then(|peer| peer.verified.as_deref());
+    peer.filter(|peer| peer.name.role == Role::Node)
+        .ok_or_else(|| ApiError::Denied("only a node may call this".to_owned()))
+}
+
 /// The node that calls, if it still belongs to the cluster. Asked anew for each
 /// call: a certificate outlives the node's removal.
 pub fn known_node(store: &Store, extensions: &http::Extensions) -> Result<NodeId, ApiError> {
-    let peer = extensions.get::<Peer>().and_then(|peer| peer.verified.as_deref());
-    let name = peer.map(|peer| &peer.name).filter(|name| name.role == Role::Node);
-    let name = name.ok_or_else(|| ApiError::Denied("only a node may call this".to_owned()))?;
+    let name = &caller(extensions)?.name;
     let id = name.id.parse().ok().filter(|id| store.state().node(id).is_some());
     id.ok_or_else(|| {
         ApiError::Denied(format!(
@@ -114,4 +137,30 @@ pub fn known_node(store: &Store, extensions: &http::Extensions) -> Result<NodeId
             name.id
         ))
     })
+}
+
+/// As [`known_node`], and also a node that the cluster went on without: it was given up as lost, or joined after the backup
+/// from which the controllers were restored. A refusal would make it stop its tasks.
+pub async fn returning_node(store: &Store, extensions: &http::Extensions) -> Result<NodeId, ApiError> {
+    let peer = caller(extensions)?;
+    let state = store.state();
+    let Some(id) = peer.name.id.parse().ok().filter(|id| state.node(id).is_none()) else {
+        return known_node(store, extensions);
+    };
+
+    let ends = peer.not_after.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let certified_at = Timestamp::default().plus(ends.saturating_sub(LEAF_LIFE));
+    let is_new = hosts::joined_after_backup(&state, &id, certified_at);
+    if !is_new && !hosts::is_former(&state, &id) {
+        return known_node(store, extensions);
+    }
+    if recovery::is_rehearsal(&state) {
+        let why = "this cluster is a rehearsal, and takes no node of the real one";
+        return Err(ApiError::Precondition(why.to_owned()));
+    }
+
+    if is_new {
+        store.propose_checked(recovery::command(RecoveryChange::ExpectNode { id }, clock())).await?;
+    }
+    Ok(id)
 }

@@ -38,8 +38,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
-use controller_api::Feature;
 use controller_api::error::ApiError;
+use controller_api::{Feature, Loop};
 use controller_base::ids::SharedIds;
 use controller_consensus::store::Store;
 use controller_core::object::ABSENCE;
@@ -319,14 +319,17 @@ pub fn feature(context: &Context, own: Arc<tls::OwnCertificate>, admin_dir: Opti
             v1::key_lock_server::service(context.clone()),
         ],
         loops: vec![
-            Box::pin(rotation_loop::run(
+            Loop::Internal(Box::pin(rotation_loop::run(
                 context.store.clone(),
                 context.ca.clone(),
                 Arc::clone(&own),
                 admin_dir.clone(),
-            )),
-            Box::pin(tls::keep_fresh(own, context.ca.clone(), admin_dir)),
-            Box::pin(node_client::forget_removed_nodes(context.store.clone(), context.nodes.clone())),
+            ))),
+            Loop::Internal(Box::pin(tls::keep_fresh(own, context.ca.clone(), admin_dir))),
+            Loop::Internal(Box::pin(node_client::forget_removed_nodes(
+                context.store.clone(),
+                context.nodes.clone(),
+            ))),
         ],
     }
 }

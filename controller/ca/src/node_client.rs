@@ -156,6 +156,12 @@ impl NodeClients {
         }))
     }
 
+    /// Another empty pool that knows the same ways to nodes, with other TLS settings.
+    #[must_use]
+    pub fn with_tls(&self, tls: Arc<ClientConfig>) -> Self {
+        Self::new(tls, &self.0.cluster_id).another(self.0.store.clone())
+    }
+
     /// Whether a new connection to the node can be made.
     pub async fn check(&self, node: &Destination, ways: Ways) -> io::Result<()> {
         timeout(CHECK_TIMEOUT, self.dialler(node).connect(ways)).await?.map(drop)

@@ -14,6 +14,7 @@ mod trust;
 
 use std::sync::Arc;
 
+use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ServerConfig};
 
@@ -65,11 +66,30 @@ pub fn server_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ServerConf
 /// The TLS settings for outgoing connections, with the controller's client certificate.
 pub fn client_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ClientConfig>, TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let trust = Arc::new(Trust::new(ca, Arc::clone(&provider)));
+    let trust = Trust::new(ca, Arc::clone(&provider));
+    client_config_with(provider, trust, own)
+}
+
+/// As [`client_config`], but a node's certificate also counts if it expired within the absence that the cluster allows. A
+/// node cannot renew it before it has been told where the controllers are. Send nothing secret over such a connection.
+pub fn client_config_for_absent_nodes(
+    ca: &Ca,
+    own: Arc<OwnCertificate>,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let trust = Trust::new(ca, Arc::clone(&provider)).with_absent_nodes();
+    client_config_with(provider, trust, own)
+}
+
+fn client_config_with(
+    provider: Arc<CryptoProvider>,
+    trust: Trust,
+    own: Arc<OwnCertificate>,
+) -> Result<Arc<ClientConfig>, TlsError> {
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(trust)
+        .with_custom_certificate_verifier(Arc::new(trust))
         .with_client_cert_resolver(own);
     config.alpn_protocols = vec![b"h2".to_vec()];
     config.resumption = rustls::client::Resumption::disabled();

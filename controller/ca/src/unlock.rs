@@ -130,7 +130,8 @@ pub async fn bring(data_dir: &Path) -> Result<(), UnlockError> {
 }
 
 fn read_key(file: &Path) -> Result<UnlockKey, UnlockError> {
-    let text = std::fs::read_to_string(file);
+    let text =
+        if file == Path::new("-") { io::read_to_string(io::stdin()) } else { std::fs::read_to_string(file) };
     let text = text.map_err(|source| UnlockError::File { path: file.to_owned(), source })?;
     Ok(UnlockKey::parse(&text)?)
 }

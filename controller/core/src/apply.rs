@@ -4,6 +4,7 @@
 //! Each handler first looks for a reason to refuse, and only then writes, so that a
 //! refused command changes nothing.
 
+mod adopt;
 mod audited;
 mod file;
 mod plan;
@@ -13,6 +14,7 @@ mod report;
 mod revision;
 mod service;
 mod stack;
+mod start_check;
 mod steering;
 mod team;
 
@@ -58,7 +60,9 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::PromoteNode { id, controller } => swarm::promote(state, *id, *controller),
         Command::DemoteNode { id } => swarm::demote(state, *id),
         Command::CreateControllerToken { node, hash } => swarm::create_controller_token(state, *node, hash),
-        Command::AdmitNode { id, name, token_hash, at } => node::admit(state, *id, name, token_hash, *at),
+        Command::AdmitNode { id, name, token_hash, at } => {
+            node::admit(state, *id, name, token_hash, *at, crate::lost_hosts::nodes::make_way)
+        }
         Command::RegisterNode { id, description, at } => node::register(state, *id, description, *at),
         Command::UpdateNode { id, availability, labels, at: _ } => {
             node::update(state, *id, *availability, labels)
@@ -73,6 +77,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::ForgetVolume { stack, name } => apply::forget(state, stack, name),
         Command::ChangeVolume { change, at } => crate::volume::cluster::apply::command(state, change, *at),
         Command::ChangeProtection { change, at } => Ok(protection::change(state, change, *at)),
+        Command::ChangeRecovery { change, at } => crate::lost_hosts::apply::apply(state, change, *at),
         Command::Routing(change) => crate::routes::apply::change(state, change),
         Command::ChangeAlerts { change, at } => crate::alerts::apply::change(state, change, *at),
         Command::LockKeys { unlock_key } => cluster::lock_keys(state, unlock_key.as_ref()),
@@ -116,6 +121,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         }
         Command::ChangePreview(change) => preview::apply(state, change),
         Command::ChangeFollow(change) => crate::git::apply::apply(state, change),
+        Command::ChangeStartCheck(change) => start_check::apply(state, change),
         Command::ReplaceRoot { root_der, root_key, link_der, at } => {
             root::replace(state, root_der, root_key, link_der, *at)
         }

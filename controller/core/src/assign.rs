@@ -11,6 +11,7 @@ use container_spec::task::DOCKER_DEFAULTS_LABEL;
 use crate::ids::{NodeId, ServiceId, TaskId};
 use crate::object::{Desired, FileVersion, NetworkAddress, Sealed, Task, TaskFile, TaskSpec, TaskState};
 use crate::resources::GenericResources;
+use crate::resume;
 use crate::spec::{EndpointMode, UpdatePolicy, container};
 use crate::state::State;
 
@@ -53,6 +54,8 @@ pub struct Assignment {
     pub volumes: Vec<String>,
     /// See [`Task::joined`].
     pub joined: BTreeMap<String, TaskId>,
+    /// See [`resume::is_allowed`].
+    pub may_resume: bool,
 }
 
 /// How a task of a stack differs from others: it behaves as its container would under Compose.
@@ -92,6 +95,7 @@ struct Sent {
     desired: Desired,
     state: TaskState,
     has_stack_rules: bool,
+    may_resume: bool,
     route_ports: Vec<u16>,
 }
 
@@ -189,6 +193,7 @@ fn assignment(state: &State, task: &Task) -> Assignment {
         addresses: task.addresses.clone(),
         generic: task.generic.clone(),
         joined: task.joined.clone(),
+        may_resume: resume::is_allowed(state, task),
         login: login(state, task),
         files: files(state, task),
         stack: stack_rules(state, task),
@@ -215,6 +220,7 @@ impl Sent {
             desired: assignment.desired,
             state: assignment.state,
             has_stack_rules: assignment.stack.is_some(),
+            may_resume: assignment.may_resume,
             route_ports: assignment.route_ports.clone(),
         }
     }
@@ -247,6 +253,7 @@ impl SentTasks {
                 sent.desired == task.desired
                     && (sent.has_stack_rules || stack_rules(state, task).is_none())
                     && sent.route_ports == state.route_ports(task)
+                    && (!task.is_wanted() || sent.may_resume == resume::is_allowed(state, task))
             };
             match self.tasks.get_mut(&task.id).filter(is_same) {
                 Some(sent) => sent.state = task.state,

@@ -7,6 +7,7 @@ mod describe;
 mod generation;
 pub(crate) mod plan;
 pub mod protection;
+pub mod recovery;
 mod report;
 mod volume;
 
@@ -208,6 +209,8 @@ pub enum Command {
         /// When.
         at: Timestamp,
     },
+    /// Takes a recovery, or the replacement of a host, one step further.
+    ChangeRecovery { change: Box<recovery::RecoveryChange>, at: Timestamp },
     /// Creates a service. Refused when its name or a published port is taken.
     CreateService {
         /// Its new id.
@@ -397,6 +400,8 @@ pub enum Command {
     ChangePreview(crate::object::preview::Change),
     /// Changes what a stack follows in git, or its runs.
     ChangeFollow(Box<crate::object::git::Change>),
+    /// Schedules the checks that a stack starts from its backup, or takes a step of one.
+    ChangeStartCheck(Box<crate::object::start_check::Change>),
     /// Changes the settings or certificates of routes.
     Routing(RoutingChange),
     /// Changes alerts, their receivers or silences.

@@ -11,17 +11,19 @@ use crate::text::one_line;
 use crate::time::Timestamp;
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 38] = [
+pub const CHECKS: [&str; 43] = [
     "no-leader",
     "recovery",
     "many-nodes-down",
     "node-down",
     "controller-down",
     "clock",
+    "node-clone",
     "node-address",
     "network-path",
     "node-setup",
     "volume-lost",
+    "two-histories",
     "disk",
     "trash",
     "node-memory",
@@ -44,6 +46,9 @@ pub const CHECKS: [&str; 38] = [
     "failover",
     "backup",
     "no-backup",
+    "other-cluster",
+    "backup-start",
+    "left-data",
     "image-copy",
     "follow",
     "isolation",
@@ -73,10 +78,14 @@ pub struct Observed {
     pub follow_problems: BTreeMap<ServiceId, String>,
     /// What does not work between followed stacks and their forges, by stack.
     pub git_problems: BTreeMap<String, Vec<String>>,
+    /// Why the cluster's state was not saved after its last change.
+    pub state_backup_error: Option<String>,
     /// Why the last request to a receiver failed, by its name.
     pub receiver_errors: BTreeMap<String, String>,
     /// Of the nodes that have a session.
     pub nodes: BTreeMap<NodeId, NodeHealth>,
+    /// The addresses of the hosts that were refused because they have a copy of a node's disk.
+    pub clones: BTreeMap<NodeId, BTreeSet<String>>,
 }
 
 /// The requests to a route.

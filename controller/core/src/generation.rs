@@ -37,9 +37,13 @@ pub const LASTING_RECORDS: u32 = 18;
 /// remembers the former name of a renamed volume, and numbers the copies of volumes.
 pub const COUNTED_PAUSES: u32 = 19;
 
+/// The first generation of controllers and agents that replaces hosts, tells the backups of two clusters apart, and
+/// checks its backups by itself.
+pub const RECOVERY: u32 = 20;
+
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command in `command/generation.rs`.
-pub const GENERATION: u32 = 19;
+pub const GENERATION: u32 = 20;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,6 +5,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod health;
+pub mod left_data;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +48,10 @@ pub enum Next {
 #[must_use]
 pub fn next(state: &State, followed: &str, target: Target, head: &str, now: Timestamp) -> Next {
     let Some(follow) = state.follow(followed) else { return Next::Done };
+    if target == Target::Branch && crate::recovery::is_stack_paused(state, followed) {
+        return Next::Wait;
+    }
+
     match follow.last_run(target) {
         Some(last) if last.state == RunState::Running => return Next::Wait,
         Some(last) if last.commit.id == head && !last.is_stale => {

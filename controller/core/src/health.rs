@@ -23,9 +23,12 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     crate::clocks::check(&mut report);
     crate::network::health::check(&mut report);
     crate::routes::health::check(&mut report);
+    crate::lost_hosts::health::check(&mut report);
     crate::volume::health::check(&mut report);
     crate::volume::protection::health::check(&mut report);
     crate::volume::trash_health::check(&mut report);
+    crate::volume::left_health::check(&mut report);
+    crate::start_check::health::check(&mut report);
     crate::image::health::check(&mut report);
     crate::git::health::check(&mut report);
     for (name, error) in &observed.receiver_errors {

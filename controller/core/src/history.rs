@@ -8,6 +8,7 @@ mod git;
 mod hosts;
 mod node_acts;
 mod others;
+mod recovery;
 mod services;
 mod volumes;
 
@@ -130,6 +131,7 @@ pub fn apply(state: &mut State, command: &Command, records: &mut Vec<Record>) ->
     new.extend(git::record(state, inner));
     new.extend(acts);
     new.extend(backups::record(state, inner));
+    new.extend(recovery::record(state, inner));
     new.extend(ending.iter().filter_map(|id| services::task_end(state, id)));
     let user = user(&before, command);
     records.extend(new.into_iter().zip(0..).map(|(record, offset)| Record {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crate::command::Command;
 use crate::object::preview::Preview;
+use crate::object::start_check::Phase;
 use crate::object::{Node, StackRevision, StackState, StackStep, Task};
 use crate::state::State;
 use crate::time::Timestamp;
@@ -26,10 +27,19 @@ const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Who has removed an expired one.
 const USER: &str = "preview-expiry";
 
-/// How many previews of this stack run.
+/// How many previews of this stack run, without that of its start check.
 #[must_use]
 pub fn count(state: &State, of: &str) -> usize {
-    state.previews().filter(|(_, preview)| preview.of == of && preview.cleanup.is_none()).count()
+    let running = state.previews().filter(|(_, preview)| preview.of == of && preview.cleanup.is_none());
+    running.filter(|(name, _)| !is_of_start_check(state, of, name)).count()
+}
+
+fn is_of_start_check(state: &State, of: &str, name: &str) -> bool {
+    match state.start_check(of).and_then(|check| check.phase.as_ref()) {
+        Some(Phase::Starting(started)) => started.preview == name,
+        Some(Phase::Removing { preview }) => preview == name,
+        Some(Phase::Preparing) | None => false,
+    }
 }
 
 /// Whether an ordinary stack has this name, or has left data under it. A preview would delete that.

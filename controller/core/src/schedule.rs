@@ -64,7 +64,9 @@ pub fn plan(state: &State, budget: usize, now: Timestamp) -> Placements {
         problem.count_like(state, first.service, &first.spec, first.spec_version, now);
         let service = state.service(&first.service);
         let need = Need::of(&first.spec, service);
-        if service.is_some_and(|service| service.spec.mode.is_global()) {
+        if let Some(reason) = service.and_then(|service| crate::lost_hosts::wait_reason(state, service)) {
+            changes.extend(group.iter().filter_map(|task| say(task, reason)));
+        } else if service.is_some_and(|service| service.spec.mode.is_global()) {
             let decided = group.iter().filter_map(|task| on_its_node(state, &mut problem, &need, task));
             changes.extend(decided.take(budget - changes.len()));
         } else {

@@ -31,6 +31,7 @@ use crate::object::registry::Registry;
 use crate::object::routing::Routing;
 use crate::object::sign_on::SignOn;
 use crate::object::source::Followed;
+use crate::object::start_check::StartCheck;
 use crate::object::trust::Trust;
 use crate::object::{
     AttachedContainer, Cluster, Controller, DataLocation, File, Network, Node, Service, Stack, Task, Token,
@@ -71,6 +72,8 @@ pub struct State {
     pub(crate) previews: Table<String, Preview>,
     /// By stack.
     pub(crate) follows: Table<String, Follow>,
+    /// By stack.
+    pub(crate) start_checks: Table<String, StartCheck>,
     /// By stack and name.
     pub(crate) locations: Table<(String, String), DataLocation>,
     /// By name; also removed ones whose data nodes have yet to delete.
@@ -128,6 +131,15 @@ impl State {
         }
     }
 
+    /// Has the sessions of these nodes look at their assignments again.
+    pub(crate) fn touch_nodes(&mut self, nodes: Vec<NodeId>) {
+        for node in nodes {
+            if self.node(&node).is_some() {
+                self.index.nodes.touch(node, self.version);
+            }
+        }
+    }
+
     pub(crate) fn remove_node(&mut self, id: &NodeId) {
         if let Some(old) = self.nodes.get(id) {
             self.index.node_removed(old, self.version);
@@ -182,12 +194,11 @@ impl State {
         // Tasks count for a change only if they are not older than it, and another clock has timed the change.
         self.time = self.time.max(service.updated_at);
         let had_routes = self.index.routed.contains(&service.id);
-        if had_routes || !service.spec.routes.is_empty() {
-            // Assignments name the ports that routes lead to.
-            let nodes = self.tasks_of_service(&service.id).filter_map(|task| task.node);
-            for node in nodes.filter(|node| self.node(node).is_some()).collect::<Vec<_>>() {
-                self.index.nodes.touch(node, self.version);
-            }
+        let has_other_policy =
+            self.services.get(&service.id).is_some_and(|old| old.spec.restart != service.spec.restart);
+        if had_routes || !service.spec.routes.is_empty() || has_other_policy {
+            // Assignments name the ports that routes lead to, and say whether a task may be resumed.
+            self.touch_nodes(self.tasks_of_service(&service.id).filter_map(|task| task.node).collect());
         }
         if let Some(old) = self.services.get(&service.id) {
             self.index.service_removed(old, self.version);

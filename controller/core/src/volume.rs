@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod colocation;
 pub mod group;
 pub(crate) mod health;
+pub(crate) mod left_health;
 pub mod plan;
 pub mod protection;
 pub mod survey;

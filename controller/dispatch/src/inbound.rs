@@ -33,6 +33,7 @@ pub(crate) async fn run(
         match request.message {
             Some(Up::Heartbeat(v1::Heartbeat { clock_ms, challenge_ids })) => {
                 context.challenges.set(node, &challenge_ids);
+                context.clones.heard(node);
                 context.leader.heard(node);
                 clock_write.try_join_next();
                 if clock_write.is_empty()
@@ -52,7 +53,7 @@ pub(crate) async fn run(
             }
             Some(Up::Usage(sample)) => context.usage.receive(&context.store.state(), node, sample),
             Some(Up::Health(report)) => observation.lock().report = Some(convert::underlay::bounded(report)),
-            Some(Up::Register(_)) => {
+            Some(Up::Register(_) | Up::CloneNotice(_)) => {
                 return Err(ApiError::Protocol("a session has one Register, its first message").into());
             }
             None => return Err(ApiError::Protocol("a message of a session must not be empty").into()),

@@ -2,7 +2,7 @@
 //! assignments and their changes.
 //!
 //! ```text
-//!  agent ── Register ─────────────►  known to the State? a description that differs is proposed
+//!  agent ── Register ─────────────►  a clone is refused. Known to the State? a description that differs is proposed
 //!        ◄─ Welcome ──────────────   then its lease is renewed
 //!        ◄─ Assignments, complete ─
 //!        ── Heartbeat, Report ────►  inbound: checked, then left in the leader's inbox
@@ -16,6 +16,7 @@
 //! controller stops leading, or when it stops.
 #![forbid(unsafe_code)]
 
+mod clones;
 mod inbound;
 mod managers;
 mod outbound;
@@ -29,7 +30,7 @@ use std::sync::Arc;
 use controller_api::Feature;
 use controller_base::closing::Closing;
 use controller_ca::Ca;
-use controller_ca::identity::known_node;
+use controller_ca::identity::returning_node;
 use controller_ca::node_client::NodeClients;
 use controller_consensus::store::Store;
 use controller_monitoring::usage::Usage;
@@ -41,6 +42,8 @@ use proto::{Reply, Responses, Streaming, v1};
 use tonic::{Request, Response};
 
 use self::sessions::Sessions;
+
+pub use self::clones::Clones;
 
 /// The largest report of an agent, in bytes: 1,000 statuses with long errors.
 const MAX_REPORT_BYTES: usize = 16 << 20;
@@ -58,7 +61,7 @@ impl Dispatch for DispatchApi {
         &self,
         request: Request<Streaming<v1::SessionRequest>>,
     ) -> Reply<Responses<v1::SessionResponse>> {
-        let node = known_node(&self.context.store, request.extensions())?;
+        let node = returning_node(&self.context.store, request.extensions()).await?;
         let answers = session::open(&self.context, &self.sessions, node, request)?;
         Ok(Response::new(answers))
     }
@@ -77,6 +80,8 @@ pub struct Context {
     pub leader: LeaderHandle,
     /// The last health report of each node.
     pub observations: Observations,
+    /// Tells nodes from the copies of their disks.
+    pub clones: Clones,
     /// The ACME challenges that each router has received.
     pub challenges: Acknowledgements,
     /// Current and past usage.

@@ -10,9 +10,10 @@ use controller_base::clock::clock;
 use controller_ca::tls;
 use controller_consensus::store::settled;
 use controller_core::command::protection::ProtectionChange;
+use controller_core::command::recovery::RecoveryChange;
 use controller_core::control::HEARTBEAT;
 use controller_core::object::cluster::LEASE;
-use controller_core::{Cluster, Command, NodeDescription, NodeId, State};
+use controller_core::{Cluster, Command, NodeDescription, NodeId, State, recovery};
 use controller_monitoring::usage;
 use controller_volumes::{inventory, protection};
 use proto::v1::session_request::Message as Up;
@@ -80,10 +81,12 @@ async fn run(
         Ok(message) => message?,
         Err(_) => return Err(ApiError::Protocol("timed out after 10 s waiting for Register").into()),
     };
+    crate::clones::check(context, node, register.as_ref()).await?;
     let Some(Up::Register(mut register)) = register.and_then(|request| request.message) else {
         return Err(ApiError::Protocol("the first message of a session must be Register").into());
     };
-    let inventory = register.inventory.take().map(inventory::inventory);
+    readmit(context, node, &register.name).await?;
+    let inventory = register.inventory.take().map(|told| inventory::inventory(&context.store.state(), told));
     let metrics_address = register.metrics_address.parse().ok();
     let local = std::mem::take(&mut register.local_address);
     let mut description = convert::description(register, clock()).map_err(ApiError::from)?;
@@ -136,6 +139,15 @@ async fn serve(
         () = registration.superseded() => Err(ApiError::Superseded.into()),
         () = stops_leading(context) => Err(ApiError::NotLeading.into()),
     }
+}
+
+/// Takes a node back that the cluster went on without.
+async fn readmit(context: &Context, id: NodeId, name: &str) -> Result<(), ApiError> {
+    if recovery::hosts::is_former(&context.store.state(), &id) {
+        let change = RecoveryChange::ReadmitNode { id, name: format!("{name:.64}") };
+        context.store.propose_checked(recovery::command(change, clock())).await?;
+    }
+    Ok(())
 }
 
 /// Registers the node and returns its name. What is known already is not

@@ -9,8 +9,9 @@ use controller_api::{access, convert};
 use controller_base::caller::Caller;
 use controller_base::clock::clock;
 use controller_core::access::{Action, Object};
+use controller_core::command::recovery::RecoveryChange;
 use controller_core::object::git::{Commit, Follow, Run, RunState, Step, Target};
-use controller_core::{State, git};
+use controller_core::{State, git, recovery};
 use proto::v1::{git_run, git_server::Git};
 use proto::{Reply, v1};
 use tonic::{Request, Response, Status};
@@ -27,6 +28,7 @@ impl Git for Context {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let mut source = source::check(&self.store.state(), &caller, &request)?;
+        end_pause(self, &caller, &request.stack, true).await?;
         let (head, _) = remote::resolve(self, &source, &source.branch).await?;
         source.branch.clone_from(&head.branch);
         let warnings = source::add_forge(self, &request, &mut source).await?;
@@ -54,10 +56,15 @@ impl Git for Context {
     }
 
     async fn sync_stack(&self, request: Request<v1::SyncStackRequest>) -> Reply<v1::SyncStackResponse> {
-        let v1::SyncStackRequest { stack, force } = request.get_ref();
+        let v1::SyncStackRequest { stack, force, leave_data } = request.get_ref();
         let source = &find(&self.store.state(), stack)?.source;
+        end_pause(self, &Caller::of(request.extensions())?, stack, *force).await?;
         let (head, _) =
             remote::resolve(self, source, &source.branch).await.inspect_err(|_| self.signals.wake(stack))?;
+        if *leave_data {
+            let step = Step::LeaveData { commit: head.id.clone() };
+            change(self, &Caller::of(request.extensions())?, stack, step).await?;
+        }
         if *force {
             change(self, &Caller::of(request.extensions())?, stack, Step::Retry).await?;
         }
@@ -132,6 +139,28 @@ async fn change(context: &Context, caller: &Caller, stack: &str, step: Step) -> 
     Ok(())
 }
 
+/// Fails while a recovery keeps the stack from its commits. After a restore to an earlier state, `force` ends that.
+async fn end_pause(context: &Context, caller: &Caller, stack: &str, force: bool) -> Result<(), ApiError> {
+    let state = context.store.state();
+    if recovery::is_rehearsal(&state) || recovery::full(&state).is_some_and(|full| !full.is_complete) {
+        let why = "no commit is deployed during a recovery or a rehearsal; see `ctl status`";
+        return Err(ApiError::Precondition(why.to_owned()));
+    }
+    if !recovery::is_stack_paused(&state, stack) {
+        return Ok(());
+    }
+    if !force {
+        return Err(ApiError::Precondition(format!(
+            "the cluster was restored to an earlier state, and the newest commit may be the one that did the damage; \
+             to deploy it: ctl stack sync {stack} --force"
+        )));
+    }
+
+    let resume = RecoveryChange::ResumeStack { stack: stack.to_owned() };
+    context.store.propose_as(caller, recovery::command(resume, clock())).await?;
+    Ok(())
+}
+
 /// Has the workers poll, who find again whatever is still wrong. Returns the lowest number that the run of `head` can have.
 fn wake(context: &Context, stack: &str, head: &Commit) -> Result<u64, Status> {
     let follow = find(&context.store.state(), stack)?;
@@ -160,5 +189,6 @@ fn shown(state: &State, followed: &str, run: &Run) -> v1::GitRun {
         node: state.node(&run.node).map(|node| node.name.clone()).unwrap_or_default(),
         started_at_ms: run.started_at.0,
         ended_at_ms: run.ended_at.0,
+        left_data: if git::left_data::waits(run) { run.left_data.clone() } else { Vec::new() },
     }
 }

@@ -14,7 +14,7 @@ mod worker;
 use std::sync::Arc;
 
 use controller_api::error::ApiError;
-use controller_api::{Feature, Observer};
+use controller_api::{Feature, Loop, Observer};
 use controller_base::clock::clock;
 use controller_base::ids::SharedIds;
 use controller_ca::Ca;
@@ -62,7 +62,7 @@ impl Context {
 pub fn feature(context: &Context) -> Feature {
     Feature {
         services: vec![v1::git_server::service(context.clone())],
-        loops: vec![Box::pin(lead(context.clone()))],
+        loops: vec![Loop::Held(Box::pin(lead(context.clone())))],
     }
 }
 

@@ -3,5 +3,6 @@
 pub mod cluster;
 pub(crate) mod controller;
 pub mod node;
-pub(crate) mod swarm;
+pub(crate) mod recovery;
+mod swarm;
 pub mod token;

@@ -10,7 +10,7 @@ pub mod recovery;
 
 use std::sync::Arc;
 
-use controller_api::Feature;
+use controller_api::{Feature, Loop};
 use controller_base::closing::Closing;
 use controller_ca::Ca;
 use controller_ca::node_client::NodeClients;
@@ -49,16 +49,17 @@ pub fn feature(context: &Context) -> Feature {
             v1::controllers_server::service(context.clone()),
             v1::controller_entry_server::service(context.clone()),
             v1::node_entry_server::service(context.clone()),
+            v1::recoveries_server::service(context.clone()),
             v1::swarm_server::service(context.clone()),
             v1::raft_server::service(context.clone()).max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES),
         ],
         loops: vec![
-            Box::pin(group::keep_links(
+            Loop::Internal(Box::pin(group::keep_links(
                 context.store.clone(),
                 context.own.clone(),
                 context.controllers.clone(),
-            )),
-            Box::pin(group::keep_members(context.clone())),
+            ))),
+            Loop::Internal(Box::pin(group::keep_members(context.clone()))),
         ],
     }
 }

@@ -4,6 +4,7 @@
 //! Either way it goes on as a cluster of one, under a number that no controller had and in a new incarnation, so that
 //! controllers of the old one are refused when they come back. The old log is kept beside the new one.
 
+mod plan;
 mod source;
 
 use std::path::{Path, PathBuf};
@@ -17,14 +18,17 @@ use controller_ca::tls::{self, OwnCertificate, TlsError};
 use controller_ca::unlock::{self, UnlockError};
 use controller_ca::{Ca, CaError};
 use controller_consensus::{EngineLog, LogError, RaftError, begin, replay};
-use controller_core::command::protection::ProtectionChange;
-use controller_core::{Command, NodeId, Refusal, Release, State, apply};
-use proto::v1::GetPositionRequest;
+use controller_core::command::recovery::RecoveryChange;
+use controller_core::object::recovery::{Mode, RecoveryOptions};
+use controller_core::{Command, NodeId, Refusal, Release, State, apply, recovery};
 use proto::v1::controller_entry_client::ControllerEntryClient;
+use proto::v1::{GetPositionRequest, RestorePlan};
 use tokio::time::timeout;
 
 use crate::member_id::{FOUNDER, MemberId, MemberIdError};
 
+use self::plan::OldHosts;
+pub(crate) use self::plan::{living_former_nodes, lost_node};
 pub use self::source::Source;
 
 /// How long another controller may take to answer.
@@ -76,6 +80,12 @@ pub enum RecoveryError {
     /// The destination of the cluster's backups cannot be read, or lacks something.
     #[error("{0}")]
     Source(String),
+    /// The cluster of the backup is not lost.
+    #[error(
+        "the old cluster still runs: {0} answers. If that manager has lost its quorum, it knows more than any backup: run \
+         `ctl cluster init --force-new-cluster` there. To practise beside it, add --rehearse; to replace it, switch it off first"
+    )]
+    StillRuns(String),
     /// A file could not be moved or read.
     #[error("{}: {source}", path.display())]
     File {
@@ -122,8 +132,10 @@ pub struct Recovered {
     pub services: usize,
     /// Tasks in the State.
     pub tasks: usize,
-    /// The names of the nodes that new hosts are to replace.
+    /// The names of the nodes that new hosts are to replace, unless they answer.
     pub hosts: Vec<String>,
+    /// What has answered of the old cluster, so that this one is a rehearsal.
+    pub running: Vec<String>,
 }
 
 /// Makes a cluster of one of a controller whose majority is lost for good.
@@ -147,7 +159,7 @@ pub async fn recover(data_dir: &Path, unlock_key_file: Option<&Path>) -> Result<
     ask_others(&ca, number, &state, term, index).await?;
     let node = state.controller(number).and_then(|controller| controller.node);
     // The lost majority may have decided more than this log has.
-    write_new_log(data_dir, state, node, term, index, ProtectionChange::Restored)
+    write_new_log(data_dir, state, node, term, index, None)
 }
 
 /// Fills an empty data directory from a backup.
@@ -158,20 +170,60 @@ pub fn restore(data_dir: &Path, file: &Path, passphrase: &str) -> Result<Recover
     let bytes = fs::read(file).map_err(|source| RecoveryError::File { path: file.clone(), source })?;
     let opened = backup::open(&bytes, passphrase);
     let saved = opened.map_err(|error| RecoveryError::Backup { path: file.clone(), error })?;
-    install(data_dir, saved, ProtectionChange::Restored)
+    install(data_dir, saved, None)
 }
 
-/// Fills an empty data directory from the backup of a whole cluster. The leader restores the rest when hosts join.
+/// Fills an empty data directory from the backup of a whole cluster. The leader restores the rest.
 ///
 /// # Errors
-/// As [`restore`].
-pub fn restore_on_new_hosts(
+/// As [`restore`]; or the old cluster answers, and the recovery is neither a rehearsal nor may become one.
+pub async fn restore_cluster(
     data_dir: &Path,
+    mut mode: Mode,
     open: impl FnOnce() -> Result<Source, RecoveryError>,
 ) -> Result<Recovered, RecoveryError> {
     check_empty(data_dir)?;
-    let Source { saved, is_latest, .. } = open()?;
-    install(data_dir, saved, ProtectionChange::RestoredOnNewHosts { is_latest })
+    let source = open()?;
+
+    let mut running = Vec::new();
+    if !mode.is_rehearsal() {
+        running = OldHosts::ask(&source.ca, &source.saved.state).await?.running;
+    }
+    if let Some(first) = running.first() {
+        if mode == Mode::WaitForHosts {
+            return Err(RecoveryError::StillRuns(first.clone()));
+        }
+        mode = Mode::OldClusterRuns;
+    }
+
+    let options = RecoveryOptions { mode, ..source.options };
+    let mut hosts: Vec<String> = source.saved.state.nodes().map(|node| node.name.clone()).collect();
+    hosts.sort_unstable();
+    Ok(Recovered { hosts, running, ..install(data_dir, source.saved, Some(options))? })
+}
+
+/// What [`restore_cluster`] would do. A rehearsal asks no old host.
+///
+/// # Errors
+/// The backup's keys cannot be used.
+pub async fn plan(source: &Source, is_rehearsal: bool) -> Result<RestorePlan, RecoveryError> {
+    let state = &source.saved.state;
+    let hosts = if is_rehearsal { OldHosts::default() } else { OldHosts::ask(&source.ca, state).await? };
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+
+    Ok(RestorePlan {
+        cluster_id: source.ca.cluster_id().to_owned(),
+        backup: source.id().to_owned(),
+        backup_at_ms: source.options.backup_at.0,
+        is_earlier: source.options.is_earlier,
+        stacks: count(state.stacks().count()),
+        services: count(state.services().count()),
+        nodes: hosts.describe(state, source.options.is_latest),
+        running: hosts.running,
+        passed_over: source.passed_over().unwrap_or_default(),
+        error: state.protection().last_backup.as_ref().map(|last| last.error.clone()).unwrap_or_default(),
+        ..RestorePlan::default()
+    })
 }
 
 fn check_empty(data_dir: &Path) -> Result<(), RecoveryError> {
@@ -179,7 +231,11 @@ fn check_empty(data_dir: &Path) -> Result<(), RecoveryError> {
     if data_dir.join("raft").exists() { Err(RecoveryError::Occupied(data_dir.to_owned())) } else { Ok(()) }
 }
 
-fn install(data_dir: &Path, saved: Saved, change: ProtectionChange) -> Result<Recovered, RecoveryError> {
+fn install(
+    data_dir: &Path,
+    saved: Saved,
+    options: Option<RecoveryOptions>,
+) -> Result<Recovered, RecoveryError> {
     let Saved { authority, state, term, index } = saved;
     Ca::import(&data_dir.join("ca"), &authority)?;
     // Events from after the backup would hold the positions of those to come.
@@ -187,7 +243,7 @@ fn install(data_dir: &Path, saved: Saved, change: ProtectionChange) -> Result<Re
     if history.exists() {
         fs::remove_dir_all(&history).map_err(|source| RecoveryError::File { path: history, source })?;
     }
-    write_new_log(data_dir, state, None, term, index, change)
+    write_new_log(data_dir, state, None, term, index, options)
 }
 
 /// The last backup of a directory by name, and so by time, as `ctl backup create --state-only` names them.
@@ -241,7 +297,7 @@ fn write_new_log(
     node: Option<NodeId>,
     term: u64,
     index: u64,
-    change: ProtectionChange,
+    options: Option<RecoveryOptions>,
 ) -> Result<Recovered, RecoveryError> {
     let number =
         (FOUNDER..).find(|n| state.controller(*n).is_none() && !state.controller_left(*n)).unwrap_or(FOUNDER);
@@ -257,11 +313,12 @@ fn write_new_log(
         at,
     };
     let stay = node.map(|id| Command::PromoteNode { id, controller: Some(number) });
-    let commands = std::iter::once(describe)
-        .chain(stay)
-        .chain(leave)
-        .chain([Command::ChangeProtection { change: Box::new(change), at }]);
-    for command in commands.collect::<Vec<_>>() {
+    let mut commands = vec![recovery::command(RecoveryChange::Begin(options), at), describe];
+    commands.extend(stay.into_iter().chain(leave));
+    if options.is_some_and(|options| options.mode.is_rehearsal()) {
+        commands.push(recovery::command(RecoveryChange::GiveUpNodes, at));
+    }
+    for command in commands {
         if let Some(controller_core::Event::Refused(refusal)) = apply(&mut state, &command).pop() {
             return Err(RecoveryError::Refused(refusal));
         }
@@ -282,13 +339,8 @@ fn write_new_log(
     rename(&next, &raft)?;
     let nodes = state.nodes().count();
     let services = state.services().count();
-    let hosts = state
-        .protection()
-        .recovery
-        .iter()
-        .flat_map(|recovery| recovery.former_nodes.keys().cloned())
-        .collect();
-    Ok(Recovered { hosts, number, index, term, nodes, services, tasks: state.tasks().count() })
+    let tasks = state.tasks().count();
+    Ok(Recovered { hosts: Vec::new(), running: Vec::new(), number, index, term, nodes, services, tasks })
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), RecoveryError> {

@@ -13,7 +13,7 @@ pub mod usage;
 use std::path::Path;
 use std::sync::Arc;
 
-use controller_api::{Feature, Observer};
+use controller_api::{Feature, Loop, Observer};
 use controller_base::closing::Closing;
 use controller_ca::Ca;
 use controller_ca::node_client::NodeClients;
@@ -62,13 +62,13 @@ pub fn feature(context: &Context, history_dir: &Path, metrics: Option<TcpListene
             v1::usage_feed_server::service(context.clone()),
         ],
         loops: vec![
-            Box::pin(events::run(
+            Loop::Internal(Box::pin(events::run(
                 context.clone(),
                 history_dir.join(format!("events-{}", context.ca.cluster_id())),
-            )),
-            Box::pin(alerts::run(context.clone())),
-            Box::pin(usage::run(context.clone())),
-            Box::pin(prometheus::serve(metrics, context.clone())),
+            ))),
+            Loop::Held(Box::pin(alerts::run(context.clone()))),
+            Loop::Internal(Box::pin(usage::run(context.clone()))),
+            Loop::Internal(Box::pin(prometheus::serve(metrics, context.clone()))),
         ],
     }
 }

@@ -11,7 +11,7 @@ pub mod underlay;
 
 use std::sync::Arc;
 
-use controller_api::Feature;
+use controller_api::{Feature, Loop};
 use controller_base::ids::SharedIds;
 use controller_ca::node_client::NodeClients;
 use controller_consensus::own::Own;
@@ -32,6 +32,8 @@ pub struct Context {
     pub pools: Arc<NetworkPools>,
     /// Connections to agents.
     pub nodes: NodeClients,
+    /// The same, also to agents whose certificates have expired while they had no controller.
+    pub absent_nodes: NodeClients,
     /// The name and address of this controller.
     pub own: Own,
     /// The last health report of each node.
@@ -42,6 +44,6 @@ pub struct Context {
 pub fn feature(context: &Context) -> Feature {
     Feature {
         services: vec![v1::membership_server::service(context.clone())],
-        loops: vec![Box::pin(underlay::run(context.clone()))],
+        loops: vec![Loop::Internal(Box::pin(underlay::run(context.clone())))],
     }
 }

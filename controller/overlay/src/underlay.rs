@@ -1,13 +1,18 @@
 //! The leader's work on the network between the hosts: it ends a switch to encryption, and tells nodes that have lost
 //! the controllers where those are now.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use controller_base::clock::clock;
+use controller_ca::Role;
 use controller_ca::node_client::Destination;
-use controller_core::generation;
+use controller_core::command::recovery::RecoveryChange;
 use controller_core::network::underlay;
 use controller_core::object::underlay::{Encryption, Settings};
+use controller_core::volume::protection;
+use controller_core::{State, generation, recovery};
 use futures::{StreamExt as _, stream};
 use proto::v1::AnnounceControllersRequest;
 use proto::v1::node_link_client::NodeLinkClient;
@@ -47,26 +52,62 @@ async fn finish_switches(context: &Context) {
 
 async fn announce(context: &Context) {
     loop {
-        sleep(ANNOUNCE_INTERVAL).await;
         let own = context.own.address.borrow().clone();
         let mut addresses: Vec<String> =
             context.store.state().controllers().map(|one| one.address.clone()).collect();
         addresses.sort_by_key(|address| *address != own);
-        let request = &AnnounceControllersRequest { addresses };
-        let calls = stream::iter(silent_nodes(context, &own)).for_each_concurrent(
-            MAX_CONCURRENT_CALLS,
-            async |node| {
-                // Outside the pool: its back-off would refuse users' calls to a node that has just come back.
-                let Ok(channel) = context.nodes.dial_lazily(&node) else { return };
-                // Most of them are simply down.
-                let _ = timeout(
-                    ANNOUNCE_TIMEOUT,
-                    NodeLinkClient::new(channel).announce_controllers(request.clone()),
-                )
-                .await;
-            },
-        );
-        calls.await;
+        let lineage = recovery::lineage_id(&context.store.state());
+        let request = &AnnounceControllersRequest { addresses, lineage };
+
+        // Restored controllers are new to all nodes. Otherwise most find the leader by themselves.
+        let is_learning = protection::is_learning(&context.store.state());
+        sleep(if is_learning { ANNOUNCE_INTERVAL / 6 } else { ANNOUNCE_INTERVAL }).await;
+
+        let call = async |node: Destination| {
+            // Outside the pool: its back-off would refuse users' calls to a node that has just come back.
+            let channel = context.absent_nodes.dial_lazily(&node).ok()?;
+            // Most of them are simply down.
+            let mut client = NodeLinkClient::new(channel);
+            // Without addresses it only asks whether the node has a session.
+            let request = if is_of_old_cluster(&context.store.state(), &node) {
+                &AnnounceControllersRequest::default()
+            } else {
+                request
+            };
+            let answer =
+                timeout(ANNOUNCE_TIMEOUT, client.announce_controllers(request.clone())).await.ok()?.ok()?;
+            if answer.get_ref().has_session { Some(node) } else { None }
+        };
+        let calls =
+            stream::iter(silent_nodes(context, &own)).map(call).buffer_unordered(MAX_CONCURRENT_CALLS);
+        let connected: Vec<Option<Destination>> = calls.collect().await;
+        record_rivals(context, connected.into_iter().flatten()).await;
+    }
+}
+
+/// Whether a node belongs to the cluster from which this one, as a rehearsal, has taken over.
+fn is_of_old_cluster(state: &State, node: &Destination) -> bool {
+    let Some(full) = recovery::full(state).filter(|full| full.has_taken_over) else { return false };
+    node.id.parse().is_ok_and(|id| full.known_nodes.contains(&id))
+}
+
+/// A node that has a session, and has had none with this cluster since its recovery, is connected to the old one.
+async fn record_rivals(context: &Context, connected: impl Iterator<Item = Destination>) {
+    let state = context.store.state();
+    let Some(full) = recovery::full(&state) else { return };
+    let is_unheard = |node: &Destination| {
+        node.id.parse().is_ok_and(|id| {
+            recovery::hosts::is_former(&state, &id)
+                || protection::awaited(&state).any(|awaited| awaited.id == id)
+        })
+    };
+
+    let rivals: BTreeSet<String> = connected.filter(is_unheard).map(|node| node.name).collect();
+    if rivals != full.rivals
+        && let Err(error) =
+            context.store.propose_checked(recovery::command(RecoveryChange::SetRivals(rivals), clock())).await
+    {
+        tracing::info!(%error, "cannot record which nodes the old cluster has");
     }
 }
 
@@ -81,5 +122,19 @@ fn silent_nodes(context: &Context, own: &str) -> Vec<Destination> {
         address: dial::with_host(&node.description.address, own.ip()),
         ..Destination::of(node)
     });
-    silent.iter().map(|node| Destination::of(node)).chain(beside).collect()
+    let mut nodes: Vec<Destination> = silent.iter().map(|node| Destination::of(node)).chain(beside).collect();
+
+    // A host that was given up may come back. In a rehearsal, those are the hosts of the real cluster.
+    for (id, former) in &state.protection().replacements.nodes {
+        if !former.address.is_empty() && !recovery::is_rehearsal(&state) {
+            let address = former.address.clone();
+            nodes.push(Destination {
+                role: Role::Node,
+                id: id.to_string(),
+                name: former.name.clone(),
+                address,
+            });
+        }
+    }
+    nodes
 }

@@ -14,7 +14,7 @@ mod retention;
 mod signers;
 pub mod trust;
 
-use controller_api::Feature;
+use controller_api::{Feature, Loop};
 use controller_ca::Ca;
 use controller_ca::node_client::NodeClients;
 use controller_consensus::store::Store;
@@ -44,6 +44,6 @@ pub fn feature(context: &Context) -> Feature {
             v1::trust_server::service(context.clone()),
             v1::catalog_server::service(context.clone()).max_decoding_message_size(MAX_REPORT_BYTES),
         ],
-        loops: vec![Box::pin(retention::run(context.clone()))],
+        loops: vec![Loop::Held(Box::pin(retention::run(context.clone())))],
     }
 }

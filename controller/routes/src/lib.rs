@@ -8,7 +8,7 @@ pub mod dispatch;
 
 use std::path::PathBuf;
 
-use controller_api::Feature;
+use controller_api::{Feature, Loop};
 use controller_ca::Ca;
 use controller_ca::node_client::NodeClients;
 use controller_consensus::store::Store;
@@ -39,11 +39,11 @@ pub fn feature(context: &Context, dns_hook: Option<PathBuf>) -> Feature {
         .into_iter()
         .chain(api::floating::services(context))
         .collect(),
-        loops: vec![Box::pin(certificates::run(
+        loops: vec![Loop::Held(Box::pin(certificates::run(
             context.store.clone(),
             context.ca.clone(),
             context.challenges.clone(),
             dns_hook,
-        ))],
+        )))],
     }
 }

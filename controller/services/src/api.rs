@@ -6,6 +6,7 @@ pub mod log;
 mod one_off;
 pub mod service;
 pub mod stack;
+mod start_check;
 pub(crate) mod steer;
 pub mod task;
 pub mod watch;

@@ -7,11 +7,12 @@ pub mod deploy;
 pub mod follow;
 pub mod leader;
 mod load;
+mod start_check;
 pub mod steering;
 
 use std::sync::Arc;
 
-use controller_api::{Feature, Observer};
+use controller_api::{Feature, Loop, Observer};
 use controller_base::closing::Closing;
 use controller_base::ids::SharedIds;
 use controller_ca::Ca;
@@ -54,18 +55,21 @@ pub struct Context {
 
 /// The gRPC services and loops of this feature, for the controller to run.
 pub fn feature(context: &Context) -> Feature {
+    let stacks = api::stack::StacksApi::new(context.clone());
     Feature {
         services: vec![
             v1::steer_server::service(context.clone()),
             v1::secrets_server::service(context.clone()),
             v1::load_server::service(context.clone()),
-            v1::stacks_server::service(api::stack::StacksApi::new(context.clone()))
-                .max_decoding_message_size(MAX_STACK_BYTES),
+            v1::start_checks_server::service(context.clone()),
+            v1::stacks_server::service(stacks.clone()).max_decoding_message_size(MAX_STACK_BYTES),
         ],
         loops: vec![
-            Box::pin(deploy::run(context.clone())),
-            Box::pin(steering::run(context.clone())),
-            Box::pin(follow::run(context.clone())),
+            Loop::Internal(Box::pin(deploy::run(context.clone()))),
+            Loop::Internal(Box::pin(steering::run(context.clone()))),
+            Loop::Held(Box::pin(follow::run(context.clone()))),
+            Loop::Internal(Box::pin(start_check::run(context.clone(), stacks))),
+            Loop::Held(Box::pin(start_check::schedule(context.clone()))),
         ],
     }
 }

@@ -13,7 +13,7 @@ use tonic::Code;
 use crate::rig::{self, Card, Rig, csr};
 
 fn request(secret: &str, csr_der: Vec<u8>, name: &str) -> v1::IssueRequest {
-    v1::IssueRequest { token_secret: secret.to_owned(), csr_der, node_name: name.to_owned() }
+    v1::IssueRequest { token_secret: secret.to_owned(), csr_der, node_name: name.to_owned(), replaces: false }
 }
 
 async fn token(rig: &Rig) -> JoinToken {

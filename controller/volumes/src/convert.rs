@@ -112,6 +112,8 @@ pub fn volume_assignments(state: &State, node: &NodeId) -> v1::VolumeAssignments
         volumes: all.filter_map(|volume| assignment(state, volume, node)).collect(),
         users: users.collect(),
         knows_disks: state.records_disks(),
+        lineage: controller_core::recovery::lineage_id(state),
+        is_rehearsal: controller_core::recovery::is_rehearsal(state),
     }
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use container_spec::mount::{cluster::MAX_SIZE, is_volume_name};
 use container_spec::task::{SLOT_LABEL, STACK_LABEL};
-use controller_core::NetworkAddress;
 use controller_core::command::protection::{Inventory, RunningTask};
 use controller_core::object::protection::{DiskVolume, Trash};
+use controller_core::{NetworkAddress, State, recovery};
 use proto::v1;
 
 const MAX_VOLUMES: usize = 10_000;
@@ -51,9 +51,13 @@ fn running_task(task: v1::RunningTask) -> Option<RunningTask> {
     })
 }
 
-/// The volumes and tasks of a node.
+/// The volumes and tasks of a node. Those of another cluster's rehearsal have the right IDs, but not the real data.
 #[must_use]
-pub fn inventory(inventory: v1::Inventory) -> Inventory {
+pub fn inventory(state: &State, inventory: v1::Inventory) -> Inventory {
+    if ![0, recovery::lineage_id(state)].contains(&inventory.rehearsal) {
+        return Inventory { volumes: Vec::new(), tasks: Vec::new() };
+    }
+
     Inventory {
         volumes: inventory.volumes.into_iter().filter_map(disk_volume).take(MAX_VOLUMES).collect(),
         tasks: inventory.tasks.into_iter().filter_map(running_task).take(MAX_VOLUMES).collect(),
@@ -93,7 +97,10 @@ mod tests {
             ..Default::default()
         };
         let volumes = vec![volume("../etc", 1), volume("data", 2), volume("huge", u64::MAX)];
-        let found = inventory(v1::Inventory { volumes, tasks: vec![v1::RunningTask::default()] });
+        let found = inventory(
+            &State::new(),
+            v1::Inventory { volumes, tasks: vec![v1::RunningTask::default()], rehearsal: 0 },
+        );
         assert_eq!(found.volumes.iter().map(|volume| volume.id).collect::<Vec<_>>(), [2]);
         assert_eq!(found.volumes[0].labels.keys().collect::<Vec<_>>(), [STACK_LABEL]);
         assert!(found.tasks.is_empty());

@@ -7,10 +7,13 @@
 //! ```
 
 pub(crate) mod catalog;
+pub(crate) mod checks;
 pub(crate) mod choose;
 pub(crate) mod cluster;
+pub(crate) mod interim;
 pub(crate) mod known;
 pub(crate) mod node;
+mod outdated;
 mod recover;
 pub(crate) mod restore;
 pub(crate) mod schedule;
@@ -36,22 +39,38 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Between two checks of the records about backups.
 const RECORDS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs while this controller leads. Returns when the store has ended.
-pub(crate) async fn run(context: Context) {
+/// Works while this controller leads. Returns when the store has ended.
+pub(crate) async fn restore_lost_data(context: Context) {
     let mut status = context.store.status_changes();
     while status.wait_for(|status| status.leading).await.is_ok() {
-        let work = async {
+        tokio::select! {
+            () = Box::pin(recover::run(&context)) => {}
+            () = keep_records(&context) => {}
+            _ = status.wait_for(|status| !status.leading) => {}
+        }
+    }
+}
+
+/// As [`restore_lost_data`].
+pub(crate) async fn back_up_and_check(context: Context) {
+    let mut status = context.store.status_changes();
+    while status.wait_for(|status| status.leading).await.is_ok() {
+        let back_up = async {
+            let mut outdated = outdated::Volumes::default();
+            let mut interim = interim::Saver::default();
             loop {
-                Box::pin(recover::step(&context)).await;
                 Box::pin(cluster::back_up_if_due(&context)).await;
+                Box::pin(outdated.back_up_if_due(&context)).await;
+                Box::pin(interim.save_if_due(&context)).await;
                 tokio::time::sleep(INTERVAL).await;
             }
         };
         tokio::select! {
-            () = work => {}
-            () = keep_records(&context) => {}
+            () = back_up => {}
+            () = Box::pin(checks::run(&context)) => {}
             _ = status.wait_for(|status| !status.leading) => {}
         }
+        *context.state_backup_error.lock() = None;
     }
 }
 
@@ -119,4 +138,14 @@ pub fn secret(ca: &Ca, state: &State, name: &str) -> Option<v1::FileValue> {
 
 pub(crate) fn refused(why: impl Into<String>) -> ApiError {
     ApiError::Precondition(why.into())
+}
+
+/// Refuses what would write to the backups of the real cluster.
+pub(crate) fn check_not_rehearsal(state: &State) -> Result<(), ApiError> {
+    if controller_core::recovery::is_rehearsal(state) {
+        return Err(refused(
+            "this cluster is a rehearsal, and leaves all backups as they are; to make it the real one: ctl cluster take-over",
+        ));
+    }
+    Ok(())
 }

@@ -142,7 +142,7 @@ pub async fn anonymous(context: &Context, root_hash: Option<[u8; 32]>) -> Result
 fn unreachable(context: &Context, why: &str) -> CommandError {
     let is_here = |address: &String| address.starts_with("127.") || address.starts_with("localhost:");
     let error = CommandError::new(Kind::Unavailable, format!("cannot reach a controller ({why})"));
-    let on_manager = "on a manager the agent runs it:  systemctl status roadstead-agent";
+    let on_manager = "on a manager the agent runs it:  systemctl status roadstead-agent; with autolock it waits for:  ctl cluster unlock";
     match context.controllers.iter().all(is_here) {
         true => error.hint("is it running?  `ctl dev` starts one on this machine").hint(on_manager),
         false => {

@@ -163,6 +163,9 @@ impl Plan {
         if change.preview.is_some() && planned.generation < 17 {
             return Err(too_old("previews"));
         }
+        if change.preview.as_ref().is_some_and(|preview| preview.from_backup) && planned.generation < 20 {
+            return Err(too_old("--from-backup"));
+        }
         Ok(Self {
             stack: change.stack.clone(),
             differences: planned.differences,

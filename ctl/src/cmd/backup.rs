@@ -5,6 +5,7 @@ mod list;
 mod restore;
 mod schedule;
 mod selection;
+mod start;
 mod start_over;
 mod verify;
 
@@ -32,8 +33,8 @@ pub enum Command {
     Ls(list::Args),
     /// Return volumes to their backups; shows a plan and asks first
     Restore(restore::Args),
-    /// Read all data of the backups, and check that it is intact
-    Verify(selection::Selection),
+    /// Check that all data of the backups is intact, or that a stack starts from it
+    Verify(verify::Args),
     /// Back up the cluster on a schedule, or change that
     Enable(schedule::EnableArgs),
     /// Make no more backups of the cluster; those that exist stay
@@ -51,7 +52,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Create(args) => Box::pin(create::run(global, args)).await?,
         Command::Ls(args) => Box::pin(list::run(global, args)).await?,
         Command::Restore(args) => Box::pin(restore::run(global, args)).await?,
-        Command::Verify(selection) => Box::pin(verify::run(global, selection)).await?,
+        Command::Verify(args) => Box::pin(verify::run(global, args)).await?,
         Command::Enable(args) => Box::pin(schedule::enable(global, args)).await?,
         Command::Disable => Box::pin(schedule::disable(global)).await?,
         Command::Status => Box::pin(schedule::status(global)).await?,

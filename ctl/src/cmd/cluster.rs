@@ -6,6 +6,7 @@ mod encryption;
 mod floating;
 mod lock;
 mod membership;
+mod restore;
 mod rotation;
 pub(super) mod routing;
 mod upgrade;
@@ -26,14 +27,20 @@ use crate::output::{self, Format, Row, time};
 /// Manage the cluster: settings, join tokens and certificates
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Create a cluster with this host as its manager, and make it the current context
-    Init(membership::Init),
+    /// Create a cluster with this host as its manager, or recover one from its backup, and make it the current context
+    Init(Box<membership::Init>),
     /// Join this host to a cluster
     Join(membership::Join),
     /// Take this host out of its cluster; its tasks are removed, and its volumes stay
     Leave {
         /// Leave even as a manager; on the last one this erases the cluster
         #[arg(long, short = 'f')]
+        force: bool,
+    },
+    /// End a rehearsal: make this copy the real cluster, after the old one was switched off
+    TakeOver {
+        /// Also if hosts of the old cluster answer, or it has made a later backup
+        #[arg(long)]
         force: bool,
     },
     /// Show information about the cluster
@@ -203,7 +210,8 @@ struct Token {
 /// Performs the command.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
-        Command::Init(args) => membership::init(global, args).await?,
+        Command::Init(args) => return Box::pin(membership::init(global, *args)).await,
+        Command::TakeOver { force } => restore::take_over(global, force).await?,
         Command::Upgrade(args) => return Box::pin(upgrade::run(global, *args)).await,
         Command::Unlock => lock::unlock(global).await?,
         Command::Join(args) => return membership::join(global, args).await,

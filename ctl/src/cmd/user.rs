@@ -187,7 +187,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             let user = Some(find(&mut client, &name).await?);
             let request = UpdateUserRequest { user, csr_der: bundle.request()?, days, expected: None };
             let chain = client.update_user(request).await?.into_inner().chain_der;
-            hand_over(global, &bundle, &chain)?;
+            hand_over(global, &bundle, &chain).await?;
         }
         Command::Renew { days } => {
             let config = Config::known()?;
@@ -261,7 +261,7 @@ async fn create(global: &Global, client: &mut UsersClient, args: CreateArgs) -> 
     let csr_der = bundle.as_ref().map(Bundle::request).transpose()?.unwrap_or_default();
     let made = client.create_user(CreateUserRequest { user: Some(user), csr_der, days }).await?.into_inner();
     match bundle {
-        Some(bundle) => hand_over(global, &bundle, &made.chain_der)?,
+        Some(bundle) => hand_over(global, &bundle, &made.chain_der).await?,
         None => output::line(&name),
     }
     check_granted(&nodes, made.user)
@@ -282,10 +282,27 @@ async fn find(client: &mut UsersClient, name: &str) -> Result<User, CommandError
     users.into_iter().find(|user| user.name == name).ok_or_else(not_found)
 }
 
+/// The addresses at which other hosts reach the controllers.
+async fn advertised_addresses(global: &Global) -> Result<Vec<String>, CommandError> {
+    let mut client = ctl_client::Target::from(global).controllers().await?;
+    let listed = client.list_controllers(proto::v1::ListControllersRequest {}).await?.into_inner();
+
+    let addresses = listed.controllers.into_iter().map(|controller| controller.address);
+    Ok(addresses.filter(|address| !address.is_empty() && !bundle::is_loopback(address)).collect())
+}
+
 /// Writes the files, and says how they are used.
-fn hand_over(global: &Global, bundle: &Bundle, chain: &[Vec<u8>]) -> Result<(), CommandError> {
-    let config = Config::known()?;
-    let Some(file) = bundle.write(config.select(global.context.as_deref())?, chain)? else { return Ok(()) };
+async fn hand_over(global: &Global, bundle: &Bundle, chain: &[Vec<u8>]) -> Result<(), CommandError> {
+    let mut context = Config::known()?.select(global.context.as_deref())?.clone();
+    if context.controllers.iter().all(|address| bundle::is_loopback(address)) {
+        // The user has been created, and a bundle whose address has to be edited is better than none.
+        let advertised = advertised_addresses(global).await.unwrap_or_default();
+        if !advertised.is_empty() {
+            context.controllers = advertised;
+        }
+    }
+
+    let Some(file) = bundle.write(&context, chain)? else { return Ok(()) };
     output::line(&file.display().to_string());
     output::note("give the whole directory to the user, who can then run, for example:");
     output::note(&format!("  ROADSTEAD_CONFIG={} ctl service ls", file.display()));

@@ -41,6 +41,23 @@ pub fn create_repository(has_existed: bool, neighbours: &[Found]) -> Option<Perm
     Some(Permit::for_policy(Policy::FirstBackup))
 }
 
+/// Permits deleting a backup of the state that was only to bridge the time until the next one.
+#[must_use]
+pub fn supersede(is_interim: bool, has_successor: bool) -> Option<Permit> {
+    if !is_interim || !has_successor {
+        return None;
+    }
+
+    Some(Permit::for_policy(Policy::InterimState))
+}
+
+/// Whether retention may count and delete the backups from before a recovery. The cluster that made them may still run
+/// and need them, so they stay if it has made one since, and until it has had two intervals to do so.
+#[must_use]
+pub fn inherits(has_later_backup: bool, since_recovery: Duration, interval: Duration) -> bool {
+    !has_later_backup && since_recovery >= interval.saturating_mul(2)
+}
+
 /// What `keep` asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {

@@ -17,7 +17,7 @@ pub enum Command {
     Adopt,
     /// `volume snapshot rm`.
     RemoveSnapshot,
-    /// `controller restore` on new hosts, whose volumes come from their backups or start empty.
+    /// A recovery or `--replace`: the volumes of a lost host come from their backups or start empty.
     Recover,
 }
 

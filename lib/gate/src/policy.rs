@@ -34,6 +34,8 @@ pub enum Policy {
     FirstBackup,
     /// A backup is older than those that `keep` asks for.
     BackupRetention,
+    /// The state was saved after a change, and has been saved again since.
+    InterimState,
 
     // Decided by the controllers.
     /// A copy takes the place of a volume whose node is down.
@@ -48,6 +50,8 @@ pub enum Policy {
     PreviewEnded,
     /// A job's task did not complete.
     JobRetried,
+    /// `controller restore` goes on without an old host.
+    HostGivenUp,
 }
 
 /// A policy as the manual and events describe it.
@@ -81,6 +85,7 @@ impl Policy {
         // Decided when a backup is made.
         Self::FirstBackup,
         Self::BackupRetention,
+        Self::InterimState,
         // Decided by the controllers.
         Self::Failover,
         Self::FirstUse,
@@ -88,6 +93,7 @@ impl Policy {
         Self::RemovedOnNode,
         Self::PreviewEnded,
         Self::JobRetried,
+        Self::HostGivenUp,
     ];
 
     /// What the policy does, when, and how to undo it.
@@ -176,6 +182,12 @@ impl Policy {
                 when: "there are as many newer complete backups as `keep` asks for, counting one for each interval; the last complete backup always stays",
                 undo: "not possible; without `keep`, all backups stay",
             },
+            Self::InterimState => Description {
+                act: Act::Delete,
+                what: "a backup of the cluster's state that was made after a change, and not by the schedule or a command, is deleted",
+                when: "the same cluster has saved its state again",
+                undo: "not needed: the newer one has the change too",
+            },
 
             // Decided by the controllers.
             Self::Failover => Description {
@@ -213,6 +225,12 @@ impl Policy {
                 what: "a job's task starts again",
                 when: "it has not completed: it failed and its restart policy allows that, or its node is down and it has no data there",
                 undo: "not possible; write jobs so that they can be interrupted",
+            },
+            Self::HostGivenUp => Description {
+                act: Act::Replace,
+                what: "the volumes of an old node come from their copies or backups, and those with `x-backup: false` start empty",
+                when: "you ran `controller restore` without `--wait-for-hosts`, and the node has not answered although a new host has joined under its name, or the last one a minute ago",
+                undo: "the old host keeps its data when it returns, and `ctl status` names it",
             },
         }
     }

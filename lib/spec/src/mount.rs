@@ -14,10 +14,11 @@ pub mod backing;
 pub mod backup;
 pub mod cluster;
 mod data;
+pub mod lineage;
 pub mod long;
 pub mod short;
 
-pub use data::{Storage, looks_like_file};
+pub use data::{Storage, is_network_type, looks_like_file};
 
 /// The most mounts a container can be given.
 pub const MAX_MOUNTS: usize = 100;

@@ -25,6 +25,9 @@ pub const MAX_FOLDER_BYTES: u64 = 2 << 30;
 /// The most files, folders and links in it.
 pub const MAX_FOLDER_ENTRIES: usize = 200_000;
 
+/// The label of a node that says how to log in to its host.
+pub const SSH_LABEL: &str = "roadstead.ssh";
+
 /// The label that names the stack of a service, container, volume, network, secret or config, as in Docker.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// Gives a network, secret or config to a stack without making it part of the stack's file, so that no deploy removes it.

@@ -1,6 +1,7 @@
 //! Backups as users see them, in the same words in `ctl` and in the dashboard.
 
 pub mod restore;
+pub mod start;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use super::{Row, bytes, time};
 
 /// The content of a backup of the cluster, apart from its volumes.
 pub const STATE: &str = "state and images";
+const OTHER_CLUSTER: &str = "another cluster";
 /// The clocks of a node and a client may differ by this much without a remark.
 const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
@@ -112,10 +114,10 @@ impl BackupRow {
             id: backup.name.clone(),
             volume: None,
             stack: None,
-            content: STATE.to_owned(),
+            content: if backup.is_interim { format!("{STATE}, after a change") } else { STATE.to_owned() },
             created_at: time::rfc3339(backup.created_at_ms),
             size_bytes: (backup.size_bytes != 0).then_some(backup.size_bytes),
-            made_by: None,
+            made_by: backup.is_of_other_cluster.then_some(OTHER_CLUSTER),
             created_at_ms: backup.created_at_ms,
             // Older agents tell no order.
             order_ms: if backup.order_ms == 0 { backup.created_at_ms } else { backup.order_ms },
@@ -133,6 +135,8 @@ impl BackupRow {
         // A volume's ID is the time of its creation.
         let made_by = if backup.volume_id == 0 {
             None
+        } else if backup.is_of_other_cluster {
+            Some(OTHER_CLUSTER)
         } else if backup.is_of_replaced_data {
             Some("a replaced volume")
         } else if current.is_some_and(|volume| volume.created_at_ms == backup.volume_id) {

@@ -30,13 +30,19 @@ impl Named for TaskRow {
         let mut cells = self.cells();
         let error = cells.pop().unwrap_or_default();
         let id = cells.swap_remove(0);
+        // The age is that of the last report, and not of the outage.
+        let state = if self.node_down {
+            capital(self.shown_state)
+        } else {
+            format!("{} {} ago", capital(self.state), self.age)
+        };
         vec![
             ("ID", "ID", id.into()),
             ("Name", "NAME", format!("{}.{}", self.service, self.slot).into()),
             ("Image", "IMAGE", self.image.clone().into()),
             ("Node", "NODE", self.node.clone().into()),
             ("DesiredState", "DESIRED STATE", capital(self.desired_state).into()),
-            ("CurrentState", "CURRENT STATE", format!("{} {} ago", capital(self.state), self.age).into()),
+            ("CurrentState", "CURRENT STATE", state.into()),
             ("Restarts", "RESTARTS", self.restarts.into()),
             ("Error", "ERROR", error.into()),
         ]
@@ -78,6 +84,17 @@ mod tests {
     use proto::v1;
 
     use super::*;
+
+    #[test]
+    fn a_task_of_a_node_that_is_down_is_not_shown_as_running() {
+        let task =
+            v1::Task { state: v1::TaskState::Running.into(), is_node_down: true, ..v1::Task::default() };
+        let row = TaskRow::seen(&task, 0);
+
+        assert_eq!(row.cells()[6], "node down");
+        assert_eq!(row.fields()[5].2, "Node down");
+        assert_eq!(json!(row)["node_down"], true);
+    }
 
     #[test]
     fn tasks_and_nodes_are_described_as_in_docker() {

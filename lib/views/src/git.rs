@@ -35,6 +35,7 @@ pub fn status(run: &GitRun) -> &'static str {
     match run.state() {
         State::Running => "running",
         State::Deployed => "deployed",
+        State::Failed if !run.left_data.is_empty() => "waiting",
         State::Failed => "failed",
         State::Interrupted => "interrupted",
     }

@@ -242,6 +242,11 @@ impl Row for ServiceRow {
     }
 }
 
+/// A task's state for people. Nobody knows whether a task still runs while its node is down.
+pub fn shown_state(task: &v1::Task) -> &'static str {
+    if task.is_node_down { "node down" } else { state_name(task.state) }
+}
+
 /// A task of a service.
 #[derive(Debug, Serialize)]
 pub struct TaskRow {
@@ -252,7 +257,11 @@ pub struct TaskRow {
     image_digest: String,
     node: String,
     desired_state: &'static str,
+    /// As its node last reported it.
     state: &'static str,
+    node_down: bool,
+    #[serde(skip)]
+    shown_state: &'static str,
     since: String,
     #[serde(skip)]
     age: String,
@@ -291,6 +300,8 @@ impl TaskRow {
             node: if task.node_name.is_empty() { task.node_id.clone() } else { task.node_name.clone() },
             desired_state: state_name(task.desired_state),
             state: state_name(task.state),
+            node_down: task.is_node_down,
+            shown_state: shown_state(task),
             since: time::rfc3339(task.state_since_ms),
             age: time::age(task.state_since_ms, now_ms),
             address: task.address.clone(),
@@ -326,7 +337,7 @@ impl Row for TaskRow {
             self.node.clone(),
             self.addresses.first().unwrap_or(&self.address).clone(),
             self.desired_state.to_owned(),
-            self.state.to_owned(),
+            self.shown_state.to_owned(),
             self.age.clone(),
             self.restarts.to_string(),
             if self.retry_in.is_empty() {

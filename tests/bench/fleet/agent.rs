@@ -95,8 +95,12 @@ impl Agent {
         let key = rcgen::KeyPair::generate().expect("there is randomness");
         let csr = rcgen::CertificateParams::default().serialize_request(&key).expect("the key signs");
         let token_secret = cluster.token.secret().to_owned();
-        let request =
-            v1::IssueRequest { token_secret, csr_der: csr.der().to_vec(), node_name: format!("n{number}") };
+        let request = v1::IssueRequest {
+            token_secret,
+            csr_der: csr.der().to_vec(),
+            node_name: format!("n{number}"),
+            replaces: false,
+        };
         let issued =
             IdentityClient::new(cluster.channel(0, None)).issue(request).await.expect("the token is valid");
         let leaf = BASE64_STANDARD.encode(&issued.get_ref().chain_der[0]);

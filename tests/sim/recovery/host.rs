@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use agent_task::volume as rules;
 use agent_task::volume::{OnDisk, Step};
 use controller_core::command::protection::{Inventory, ProtectionChange, RunningTask};
+use controller_core::command::recovery::RecoveryChange;
 use controller_core::command::{VolumeChange, VolumeNews, VolumeReport};
 use controller_core::object::protection::{DiskVolume, Trash};
-use controller_core::{Command, Desired, Input, NodeId, STACK_LABEL, TaskId, TaskState, TaskStatus, assign};
+use controller_core::{
+    Command, Desired, GENERATION, Input, NodeDescription, NodeId, STACK_LABEL, TaskId, TaskState, TaskStatus,
+    assign, recovery,
+};
 use proto::v1::VolumeAssignment;
 use proto::v1::volume_assignment::Role;
 
@@ -26,9 +30,11 @@ pub(super) struct Host {
     pub(super) node: NodeId,
     pub(super) has_session: bool,
     pub(super) trash: BTreeMap<String, Data>,
-    volumes: BTreeMap<String, Data>,
-    running: BTreeMap<TaskId, RunningTask>,
-    off_until: u64,
+    pub(super) volumes: BTreeMap<String, Data>,
+    /// Data that the cluster has gone on without.
+    pub(super) set_aside: Vec<Data>,
+    pub(super) running: BTreeMap<TaskId, RunningTask>,
+    pub(super) off_until: u64,
 }
 
 impl Host {
@@ -38,6 +44,7 @@ impl Host {
             has_session: false,
             trash: BTreeMap::new(),
             volumes: BTreeMap::new(),
+            set_aside: Vec::new(),
             running: BTreeMap::new(),
             off_until: 0,
         }
@@ -101,11 +108,25 @@ impl Cluster {
         }
     }
 
+    /// Describes a node that the State has just got, with an address of its own.
+    pub(super) fn register(&mut self, id: NodeId) {
+        let number = self.rng.index(200);
+        let description =
+            NodeDescription { agent_generation: GENERATION, ..crate::host::session::description(number) };
+        self.apply(&Command::RegisterNode { id, description, at: self.now() });
+    }
+
     pub(super) fn run_host(&mut self, host: usize) -> Result<(), Broken> {
         if self.hosts[host].off_until > self.second || self.rng.percent(25) {
             return Ok(());
         }
-        if self.state.node(&self.hosts[host].node).is_none() {
+        let id = self.hosts[host].node;
+        if recovery::hosts::is_former(&self.state, &id) {
+            self.tell(format!("host {host} is taken back"));
+            self.recover(RecoveryChange::ReadmitNode { id, name: format!("late{host}") });
+            self.register(id);
+        }
+        if self.state.node(&id).is_none() {
             self.join_again(host, false);
         }
         let machine = &mut self.hosts[host];
@@ -146,7 +167,12 @@ impl Cluster {
         let machine = &mut self.hosts[host];
         let node = machine.node;
         let tasks = assign::assignments(&self.state, &node).tasks;
-        machine.running.retain(|id, _| tasks.get(id).is_some_and(|task| task.desired == Desired::Running));
+        let is_wanted = |id: &TaskId| tasks.get(id).is_some_and(|task| task.desired == Desired::Running);
+        for (id, task) in machine.running.extract_if(.., |id, _| !is_wanted(id)) {
+            let why = if tasks.contains_key(&id) { "unwanted" } else { "unknown" };
+            self.story
+                .push(format!("{:>4} host {host} stops the {why} task of {:?}", self.second, task.volumes));
+        }
         let mut statuses = Vec::new();
         for task in tasks.into_values().filter(|task| !task.state.is_finished()) {
             let name = &task.spec.service_name;
@@ -232,6 +258,10 @@ impl Cluster {
                 let last_write = machine.trash.remove(&assigned.replacement)?.last_write;
                 self.last_write.insert(name.clone(), last_write);
                 last_write
+            }
+            Step::SetAside => {
+                machine.set_aside.push(old);
+                return None;
             }
             _ => {
                 machine.trash.extend(

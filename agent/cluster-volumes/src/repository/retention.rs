@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use agent_base::problems;
+use agent_base::{now_ms, problems};
 use agent_engine::storage::Error;
 use agent_engine::storage::restic::{Backup, Repository};
+use container_spec::mount::lineage::{Lineage, Relation};
 use data_gate::backups::{self, Keep};
 use proto::v1::{AssignedBackup, RepositoryReport};
 
-use super::Series;
+use super::{Series, relation};
 use crate::ClusterVolumes;
 
 /// The subject of the problem that failed cleanups leave, for a volume or for one of the cluster's own repositories.
@@ -24,6 +25,26 @@ fn keep(settings: &AssignedBackup) -> Option<Keep> {
     }
 }
 
+/// The backups of a list that retention may count and delete. It never touches one that another cluster may need.
+fn in_reach<'a>(settings: &AssignedBackup, list: &'a [Backup], now_ms: u64) -> Vec<&'a Backup> {
+    let lineage = settings.lineage.as_ref().map(Lineage::from).unwrap_or_default();
+    let is_of_living_ancestor = |backup: &Backup| {
+        relation(settings, backup) == Relation::Foreign && lineage.ancestor(backup.lineage()).is_some()
+    };
+    let inherits = backups::inherits(
+        list.iter().any(is_of_living_ancestor),
+        Duration::from_millis(now_ms.saturating_sub(lineage.id)),
+        Duration::from_millis(settings.every_ms),
+    );
+
+    let is_in_reach = |backup: &&Backup| match relation(settings, backup) {
+        Relation::Own => true,
+        Relation::Inherited => inherits,
+        Relation::Foreign => false,
+    };
+    list.iter().filter(is_in_reach).collect()
+}
+
 /// The backups that go, each with the number of its list. `made` is the ID of the backup that was just made.
 fn expired<'a>(
     lists: &[&'a [Backup]],
@@ -32,7 +53,7 @@ fn expired<'a>(
 ) -> Option<(data_gate::Permit, Vec<(usize, &'a Backup)>)> {
     let mut all = Vec::new();
     for (number, list) in lists.iter().enumerate() {
-        all.extend(list.iter().map(|backup| (number, backup)));
+        all.extend(in_reach(settings, list, now_ms()).into_iter().map(|backup| (number, backup)));
     }
     all.sort_by_cached_key(|(_, backup)| backup.order_ms());
 
@@ -68,9 +89,16 @@ impl ClusterVolumes {
         let repository = &finished.settings.repository;
         let subject = subject(if finished.volume.is_empty() { repository } else { finished.volume });
 
-        let Err(error) = Box::pin(self.expire(&finished)).await else {
-            self.0.failed_cleanups.lock().remove(repository);
-            return problems::clear(&subject);
+        let error = match Box::pin(self.expire(&finished)).await {
+            Ok(undeleted) => {
+                self.0.failed_cleanups.lock().remove(repository);
+                // An interim backup leaves the older ones alone, and so learns nothing about them.
+                if !finished.settings.is_interim {
+                    problems::set(&subject, undeleted_problem(repository, undeleted));
+                }
+                return;
+            }
+            Err(error) => error,
         };
 
         tracing::warn!(repository, %error, "cannot delete old backups; the next backup tries again");
@@ -80,22 +108,52 @@ impl ClusterVolumes {
         }
     }
 
-    async fn expire(&self, finished: &Finished<'_>) -> Result<(), Error> {
-        let backups = finished.repository.drop_drafts(finished.owner).await?;
+    /// Returns how many expired backups the store has kept.
+    async fn expire(&self, finished: &Finished<'_>) -> Result<usize, Error> {
+        let settings = finished.settings;
+        let is_own = |backup: &Backup| relation(settings, backup) == Relation::Own;
+        let mut backups = finished.repository.drop_drafts(finished.owner, is_own).await?;
+
+        let permit_for = |backup: &Backup| {
+            backups::supersede(backup.is_interim() && is_own(backup), backup.id != finished.id)
+        };
+        if let Some(permit) = backups.iter().find_map(permit_for) {
+            let superseded: Vec<String> =
+                backups.extract_if(.., |it| permit_for(it).is_some()).map(|it| it.id).collect();
+            finished.repository.delete(permit, &superseded).await?;
+            if !settings.is_interim {
+                finished.repository.prune().await?;
+            }
+        }
+        if settings.is_interim {
+            return Ok(0);
+        }
+
         let current = Series { repository: finished.repository.clone(), volume_id: 0, backups };
         let all: Vec<&Series> = [&current].into_iter().chain(finished.earlier).collect();
 
         let lists: Vec<&[Backup]> = all.iter().map(|series| series.backups.as_slice()).collect();
-        let Some((permit, expired)) = expired(&lists, finished.settings, finished.id) else { return Ok(()) };
+        let Some((permit, expired)) = expired(&lists, finished.settings, finished.id) else { return Ok(0) };
 
+        let mut undeleted = 0;
         for (number, series) in all.into_iter().enumerate() {
             let of_series = expired.iter().filter(|(list, _)| *list == number);
-            let deleted: Vec<String> = of_series.map(|(_, backup)| backup.id.clone()).collect();
+            let mut deleted: Vec<String> = of_series.map(|(_, backup)| backup.id.clone()).collect();
             if deleted.is_empty() {
                 continue;
             }
 
-            series.repository.delete(permit, &deleted).await?;
+            // restic before 0.19 does not tell when a store refuses to delete, so only a new list does.
+            match series.repository.delete(permit, &deleted).await {
+                Ok(()) | Err(Error::Tool { .. }) => {}
+                Err(error) => return Err(error),
+            }
+            let left = series.repository.list().await?;
+            undeleted += deleted.extract_if(.., |id| left.iter().any(|backup| backup.id == *id)).count();
+            if deleted.is_empty() {
+                continue;
+            }
+
             self.report_repository(RepositoryReport {
                 repository: series.repository.location().to_owned(),
                 volume: finished.volume.to_owned(),
@@ -106,8 +164,18 @@ impl ClusterVolumes {
             .await;
             series.repository.prune().await?;
         }
-        Ok(())
+        Ok(undeleted)
     }
+}
+
+fn undeleted_problem(repository: &str, count: usize) -> Option<String> {
+    if count == 0 {
+        return None;
+    }
+    Some(format!(
+        "old backups are not deleted: {repository} still has {count} that `keep` gives up. Allow its key to delete, or do \
+         without `keep`"
+    ))
 }
 
 #[cfg(test)]

@@ -71,6 +71,7 @@ fn refused(status: Status) -> ApiError {
 pub(crate) async fn init(State(cluster): State<Cluster>, bytes: Bytes) -> Result<Json<String>, ApiError> {
     let asked: Entry = body::read(&bytes)?;
     let request = v1::InitClusterRequest {
+        unlock_key: String::new(),
         trusted_networks: Vec::new(),
         node: Some(asked.node()?),
         autolock: asked.auto_lock_managers || asked.spec.autolock() == Some(true),
@@ -93,7 +94,12 @@ pub(crate) async fn init(State(cluster): State<Cluster>, bytes: Bytes) -> Result
 pub(crate) async fn join(State(cluster): State<Cluster>, bytes: Bytes) -> Result<StatusCode, ApiError> {
     let asked: Entry = body::read(&bytes)?;
     let node = Some(asked.node()?);
-    let request = v1::JoinClusterRequest { node, controllers: asked.remote_addrs, token: asked.join_token };
+    let request = v1::JoinClusterRequest {
+        node,
+        controllers: asked.remote_addrs,
+        token: asked.join_token,
+        replaces: String::new(),
+    };
     cluster.local().join_cluster(Request::new(request)).await.map_err(refused)?;
     Ok(StatusCode::OK)
 }

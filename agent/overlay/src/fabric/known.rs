@@ -226,6 +226,11 @@ impl Known {
         port(first)..=port(first + size - 1)
     }
 
+    /// Where other nodes reach this one.
+    pub(super) fn data_address(&self, node: &str) -> Option<IpAddr> {
+        self.nodes.get(node)?.data_address.parse().ok()
+    }
+
     /// The nodes' own addresses.
     pub(super) fn hosts(&self) -> Vec<IpAddr> {
         self.nodes.values().filter_map(|node| node.data_address.parse().ok()).collect()

@@ -27,6 +27,9 @@ struct Memory {
     delay: Duration,
     /// The port on which all containers listen.
     port: std::sync::atomic::AtomicU32,
+    resumable: Mutex<BTreeSet<String>>,
+    /// How many resumptions still fail.
+    failing_resumes: AtomicUsize,
 }
 
 impl Memory {
@@ -89,6 +92,36 @@ impl World for Memory {
         tokio::time::sleep(self.delay).await;
         self.note("start", &task.task_id);
         self.set(&task.task_id, Seen::Running { address: None, pid: 9, health: Health::Good });
+        Ok(())
+    }
+
+    fn set_resumable(&self, task_id: &str, may_resume: bool) {
+        let mut resumable = self.resumable.lock();
+        resumable.remove(task_id);
+        if may_resume {
+            resumable.insert(task_id.to_owned());
+        }
+    }
+
+    fn tasks_to_resume(&self) -> Vec<String> {
+        self.resumable.lock().iter().cloned().collect()
+    }
+
+    fn can_resume(&self, _: &str) -> bool {
+        true
+    }
+
+    async fn resume(&self, task_id: &str) -> Result<(), Failure> {
+        tokio::time::sleep(self.delay).await;
+        self.note("resume", task_id);
+        if self
+            .failing_resumes
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+            .is_ok()
+        {
+            return Err(String::from("the container whose network it joins does not run").into());
+        }
+        self.set(task_id, Seen::Running { address: None, pid: 9, health: Health::Good });
         Ok(())
     }
 
@@ -360,4 +393,52 @@ async fn volumes_are_adopted_before_anything_is_removed_and_reported_for_a_runni
     bench.whole(vec![old]).await;
     assert_eq!(bench.reported("old", TaskState::Running).await.slot_volumes, ["data"]);
     assert_eq!(*bench.world.done.lock(), ["adopt old", "remove new"]);
+}
+
+/// A host that has booted, and had the task `a`.
+fn booted(world: Memory) -> Bench {
+    world.set(
+        "a",
+        Seen::Exited(Ended { code: 255, out_of_memory: false, reason: None, taken_down: true, at_ms: 1 }),
+    );
+    world.set_resumable("a", true);
+    Bench::new(world)
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_controller_a_task_is_resumed_until_it_runs_and_is_then_adopted() {
+    let bench = booted(Memory { failing_resumes: 2.into(), ..Memory::default() });
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(*bench.world.done.lock(), ["resume a"; 3]);
+
+    let marked = TaskAssignment { may_resume: true, ..task("a", TaskState::Running, TaskState::Running) };
+    bench.whole(vec![marked.clone()]).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(bench.world.done.lock().len(), 3);
+    assert_eq!(bench.world.tasks_to_resume(), ["a"]);
+
+    bench.whole(vec![TaskAssignment { desired_state: TaskState::Shutdown.into(), ..marked }]).await;
+    bench.until(|world| world.tasks_to_resume().is_empty()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_resumed_once_a_controller_has_answered() {
+    let mut bench = booted(Memory::default());
+    bench
+        .whole(vec![TaskAssignment { may_resume: true, ..task("a", TaskState::Running, TaskState::Running) }])
+        .await;
+
+    bench.reported("a", TaskState::Shutdown).await;
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(bench.world.done.lock().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn assignments_wait_for_a_resumption_that_is_under_way() {
+    let mut bench = booted(Memory { delay: Duration::from_secs(5), ..Memory::default() });
+    tokio::time::sleep(Duration::from_secs(12)).await;
+    bench.whole(vec![task("a", TaskState::Shutdown, TaskState::Running)]).await;
+
+    bench.reported("a", TaskState::Shutdown).await;
+    assert_eq!(*bench.world.done.lock(), ["resume a", "stop a"]);
 }

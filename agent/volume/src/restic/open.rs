@@ -133,7 +133,8 @@ impl Repository {
         if self.lacks_folder().await? {
             return Ok(false);
         }
-        match self.probe_passwords(&["unlock"]).await? {
+        let arguments: &[&str] = if self.is_read_only { &READ_CONFIG } else { &["unlock"] };
+        match self.probe_passwords(arguments).await? {
             Ok(_) => Ok(true),
             Err(said) if verdict(&said) == Some(Verdict::Missing) => Ok(false),
             Err(said) => Err(self.failure(&said)),

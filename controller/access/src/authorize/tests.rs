@@ -54,7 +54,7 @@ fn cluster() -> (State, Vec<PeerName>) {
 
 fn verdict(path: &str, caller: Option<VerifiedPeer>, state: &State) -> char {
     let peer = Peer { address: ([127, 0, 0, 1], 1).into(), verified: caller.map(Arc::new) };
-    match check(path, Some(&peer), state, NOW).map_err(|status| status.code()) {
+    match check(path, Some(&peer), state, NOW, Node::is_ready).map_err(|status| status.code()) {
         Ok(_) => '+',
         Err(Code::PermissionDenied) => '-',
         Err(Code::Unauthenticated) => '?',
@@ -98,6 +98,7 @@ fn an_undeclared_call_is_refused_whatever_its_name() {
 
 #[test]
 fn a_request_without_a_connection_is_unauthenticated() {
-    let refusal = check("/roadstead.v1.Control/ListServices", None, &State::new(), NOW).unwrap_err();
+    let refusal =
+        check("/roadstead.v1.Control/ListServices", None, &State::new(), NOW, Node::is_ready).unwrap_err();
     assert_eq!(refusal.code(), Code::Unauthenticated);
 }

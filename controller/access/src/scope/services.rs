@@ -16,7 +16,10 @@ use proto::v1::plan_service_request::Change;
 use super::guard::{Checked, Guard, Scope, check, filter};
 
 pub(super) fn guard(call: &str) -> Option<Guard> {
-    of_services(call).or_else(|| of_stacks(call)).or_else(|| of_networks_and_files(call))
+    of_services(call)
+        .or_else(|| of_stacks(call))
+        .or_else(|| of_start_checks(call))
+        .or_else(|| of_networks_and_files(call))
 }
 
 fn of_services(call: &str) -> Option<Guard> {
@@ -131,6 +134,40 @@ fn of_stacks(call: &str) -> Option<Guard> {
         .hiding_values(),
         _ => return None,
     })
+}
+
+fn of_start_checks(call: &str) -> Option<Guard> {
+    Some(match call {
+        "StartChecks/BeginStartCheck" => {
+            check::<v1::BeginStartCheckRequest>(|scope, it| scope.stack(&it.stack))
+        }
+        "StartChecks/CancelStartCheck" => {
+            check::<v1::CancelStartCheckRequest>(|scope, it| scope.stack(&it.stack))
+        }
+        "StartChecks/ScheduleStartCheck" => {
+            check::<v1::ScheduleStartCheckRequest>(|scope, it| scope.stack(&it.stack))
+        }
+        "StartChecks/ListStartChecks" => filter(start_checks).hiding_values(),
+        _ => return None,
+    })
+}
+
+fn start_checks(scope: &Scope<'_>, response: &mut v1::ListStartChecksResponse) {
+    response.checks.retain(|check| scope.sees(Kind::Stack, &check.stack));
+
+    for check in &mut response.checks {
+        let any_service = format!("{}_", check.stack);
+        messages(scope, &any_service, [&mut check.progress]);
+
+        let Some(last) = &mut check.last else { continue };
+        messages(scope, &any_service, [&mut last.error]);
+        for service in &mut last.services {
+            messages(scope, &service.name, [&mut service.detail]);
+            if !scope.may(Action::ReadLogs, Kind::Service, &service.name) {
+                service.logs.clear();
+            }
+        }
+    }
 }
 
 fn of_networks_and_files(call: &str) -> Option<Guard> {

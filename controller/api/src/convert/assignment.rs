@@ -75,6 +75,7 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
             .map(|(service, task)| (service.clone(), task.to_string()))
             .collect(),
         revision: assignment.revision,
+        may_resume: assignment.may_resume,
     }
 }
 

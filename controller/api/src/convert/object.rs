@@ -122,6 +122,7 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
         generic_resources: generic::to_wire(&task.generic),
         moves: task.moves,
         restarts: task.restarts(),
+        is_node_down: state.is_lost(task) && !task.state.is_finished(),
     }
 }
 

@@ -22,11 +22,17 @@ use crate::{Ca, PeerName, Role};
 pub(super) struct Trust {
     ca: Ca,
     provider: Arc<CryptoProvider>,
+    /// A node that is called may show a certificate that expired while it was away.
+    calls_absent_nodes: bool,
 }
 
 impl Trust {
     pub(super) fn new(ca: &Ca, provider: Arc<CryptoProvider>) -> Self {
-        Self { ca: ca.clone(), provider }
+        Self { ca: ca.clone(), provider, calls_absent_nodes: false }
+    }
+
+    pub(super) fn with_absent_nodes(self) -> Self {
+        Self { calls_absent_nodes: true, ..self }
     }
 }
 
@@ -133,7 +139,16 @@ impl ServerCertVerifier for Trust {
         let roots = store(self.ca.trusted())?;
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&self.provider));
         let verifier = verifier.build().map_err(|error| unusable(&error))?;
-        verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+        let verify_at = |moment| {
+            verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, moment)
+        };
+
+        match verify_at(now) {
+            Err(Error::InvalidCertificate(
+                CertificateError::Expired | CertificateError::ExpiredContext { .. },
+            )) if self.calls_absent_nodes => verify_at(last_moment(end_entity, now, self.ca.absence())),
+            done => done,
+        }
     }
 
     fn verify_tls12_signature(
@@ -156,5 +171,30 @@ impl ServerCertVerifier for Trust {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_call_for_absent_nodes_takes_an_expired_certificate_and_only_within_the_absence() {
+        let scratch = tempfile::tempdir().unwrap();
+        let ca = Ca::open_or_create(scratch.path()).unwrap();
+        let name = PeerName::new(ca.cluster_id(), Role::Node, "n1");
+        let chain = ca.issue_with_key(&name, SystemTime::now()).unwrap().issued.chain;
+        let trust = || Trust::new(&ca, Arc::new(rustls::crypto::ring::default_provider()));
+
+        let accepts_after = |trust: Trust, days: u64| {
+            let then =
+                UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs() + days * 24 * 3600));
+            let server = ServerName::try_from("node.roadstead").unwrap();
+            trust.verify_server_cert(&chain[0], &chain[1..], &server, &[], then).is_ok()
+        };
+        assert!(accepts_after(trust(), 0));
+        assert!(!accepts_after(trust(), 3));
+        assert!(accepts_after(trust().with_absent_nodes(), 3));
+        assert!(!accepts_after(trust().with_absent_nodes(), 92));
     }
 }

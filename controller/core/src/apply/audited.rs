@@ -4,7 +4,7 @@
 use crate::command::{Command, VolumeChange};
 use crate::event::Event;
 use crate::object::alert::AlertChange;
-use crate::object::{ADMIN, StackState, StackStep, User, git, preview, sign_on};
+use crate::object::{ADMIN, StackState, StackStep, User, git, preview, sign_on, start_check};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::state::audit::write;
@@ -127,8 +127,15 @@ fn audited(state: &State, command: &Command) -> AuditedAction {
                 )
             }
             git::Step::Unfollow => plain("unfollow", format!("stack {}", change.stack)),
+            git::Step::Hold { .. } => plain("hold back", format!("a deploy of stack {}", change.stack)),
+            git::Step::LeaveData { commit } => {
+                plain("leave data", format!("stack {} with commit {commit:.7}", change.stack))
+            }
             _ => plain("sync", format!("stack {}", change.stack)),
         },
+        Command::ChangeStartCheck(change) => {
+            plain(start_check_action(&change.step), format!("start check of stack {}", change.stack))
+        }
         Command::CreateUser { user } => plain("create", with_rights(user)),
         Command::UpdateUser { user } => plain("update", with_rights(user)),
         Command::RemoveUser { name } => plain("remove", format!("user {name}")),
@@ -148,6 +155,10 @@ fn audited(state: &State, command: &Command) -> AuditedAction {
             plain(volume_action(change), format!("volume {}", names.join(", ")))
         }
         Command::ChangeProtection { .. } => plain("change", "backups of the cluster".to_owned()),
+        Command::ChangeRecovery { change, .. } => {
+            let (action, object) = crate::lost_hosts::apply::describe(change);
+            plain(action, object)
+        }
         Command::ChangeAlerts { change, .. } => alert_deed(change),
         Command::ChangeRegistry { change, .. } => {
             let (action, object) = crate::image::registry::apply::describe(change);
@@ -225,6 +236,15 @@ fn volume_action(change: &VolumeChange) -> &'static str {
         VolumeChange::Remove { .. } | VolumeChange::Purge { .. } => "remove",
         VolumeChange::Replace(_) => "replace the data of",
         _ => "update",
+    }
+}
+
+fn start_check_action(step: &start_check::Step) -> &'static str {
+    match step {
+        start_check::Step::Schedule { .. } => "schedule",
+        start_check::Step::TurnOff => "turn off",
+        start_check::Step::Cancel { .. } => "cancel",
+        _ => "begin",
     }
 }
 

@@ -3,34 +3,25 @@
 use std::sync::Arc;
 
 use container_spec::mount::backup::GRACE_PERIOD;
-use data_gate::{Command, Permit};
 
-use super::carry_out;
-use crate::command::Change;
-use crate::command::protection::{Inventory, ProtectionChange, RunningTask};
+use crate::command::protection::{Inventory, ProtectionChange};
 use crate::event::Event;
-use crate::generation::{COUNTED_PAUSES, LASTING_RECORDS};
-use crate::ids::{NodeId, TaskId};
-use crate::membership::node;
-use crate::object::protection::{BackupPolicy, ClusterBackup, Recovery, Trash};
-use crate::object::volume::{BackupStatus, Transition};
-use crate::object::{Attempts, Desired, Task, TaskState, Volume};
+use crate::generation::{COUNTED_PAUSES, LASTING_RECORDS, RECOVERY};
+use crate::ids::NodeId;
+use crate::object::Volume;
+use crate::object::protection::{BackupPolicy, ClusterBackup, Trash};
+use crate::object::volume::BackupStatus;
+use crate::recovery::update_recovery;
 use crate::state::State;
 use crate::time::Timestamp;
-use crate::volume::cluster;
-use crate::volume::cluster::apply::{LiveData, disks, forget, retire};
-use crate::volume::protection::{self, future, places, repositories, update_recovery};
+use crate::volume::cluster::apply::disks;
+use crate::volume::protection::{checks, future, places, repositories};
 
 /// What is no news changes nothing, and has no event.
 pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp) -> Vec<Event> {
     let mut next = state.clone();
     next.begin();
     match change {
-        ProtectionChange::Restored => restored(&mut next, at),
-        ProtectionChange::RestoredOnNewHosts { is_latest } => {
-            restored(&mut next, at);
-            remove_hosts(&mut next, *is_latest);
-        }
         ProtectionChange::Inventory { node, inventory } => {
             take_inventory(&mut next, *node, inventory.as_ref(), at);
         }
@@ -56,6 +47,11 @@ pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
         ProtectionChange::SetPolicy(policy) => set_policy(&mut next, policy.clone(), at),
         ProtectionChange::BackedUp(backup) => backed_up(&mut next, backup, at),
         ProtectionChange::ImagesRestored => update_recovery(&mut next, |recovery| recovery.images.clear()),
+        ProtectionChange::RecoveryFailed(error) if state.protection.recovery.is_none() => {
+            if state.records(RECOVERY) {
+                next.protection_mut().replacements.error.clone_from(error);
+            }
+        }
         ProtectionChange::RecoveryFailed(error) => {
             update_recovery(&mut next, |recovery| recovery.error.clone_from(error));
         }
@@ -66,8 +62,14 @@ pub(crate) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp
             repositories::learn(&mut next);
             places::learn(&mut next);
         }
-        ProtectionChange::Repository { node, report } => repositories::take_report(&mut next, *node, report),
+        ProtectionChange::Repository { node, report } => {
+            repositories::take_report(&mut next, *node, report, at);
+        }
         ProtectionChange::CorrectFutureTimes => future::correct(&mut next, at),
+        ProtectionChange::Listed { .. } if !state.records(RECOVERY) => {}
+        ProtectionChange::Listed { repository, problem, other_cluster } => {
+            checks::listed(&mut next, repository, problem, *other_cluster, at);
+        }
     }
     if next.protection == state.protection && next.volumes.ptr_eq(&state.volumes) {
         return Vec::new();
@@ -91,111 +93,22 @@ fn backed_up(state: &mut State, backup: &ClusterBackup, at: Timestamp) {
     protection.last_backup = Some(backup.clone());
 
     if backup.error.is_empty() {
+        checks::state_backed_up(state);
         places::pin_latest(state, &backup.images);
     }
 }
 
-/// Whatever was under way at the time of the backup has ended long since, one way or the other.
-fn restored(state: &mut State, at: Timestamp) {
-    let keep_all_until = Some(at.plus(GRACE_PERIOD));
-    for known in state.volumes.values().cloned().collect::<Vec<_>>() {
-        let mut volume = Volume::clone(&known);
-        if volume.change_state(Transition::RestoreControllers).is_err() {
-            // The volume was removed. Its nodes say again what they have.
-            forget(state, &known.name);
-            continue;
-        }
-
-        volume.other_disks.duplicate = None;
-        volume.backups.keep_all_until = keep_all_until;
-        volume.copies.values_mut().for_each(|copy| copy.snapshot.clear());
-        // A node must not take a new move for one that it has seen since the backup.
-        volume.serial = volume.serial.max(at.0);
-        state.put_volume(volume);
-    }
-    let awaited = state.nodes().map(|node| node.id).collect();
-    let protection = state.protection_mut();
-    protection.trash.clear();
-    protection.recovery = Some(Recovery { awaited, ..Recovery::default() });
-    protection.policy.iter_mut().for_each(|policy| policy.keep_all_until = keep_all_until);
-}
-
-fn remove_hosts(state: &mut State, is_latest: bool) {
-    let mut recovery = Recovery::default();
-    for node in state.nodes().cloned().collect::<Vec<_>>() {
-        if node::remove(state, node.id, true).is_ok() {
-            recovery.former_nodes.insert(node.name.clone(), node.labels.clone());
-        }
-    }
-    for volume in state.volumes().cloned().collect::<Vec<_>>() {
-        if protection::backup_of(state, &volume).is_some() {
-            // An empty ID means the latest backup in the repository.
-            let backup_id = match &volume.backups.last {
-                Some(last) if !is_latest => last.id.clone(),
-                _ => String::new(),
-            };
-            recovery.volumes.insert(volume.name.clone(), backup_id);
-        } else if volume.ownership.opts_out {
-            #[expect(clippy::disallowed_methods, reason = "`controller restore` on new hosts")]
-            let permit = Permit::for_command(Command::Recover);
-            // Only a volume that was removed before is refused.
-            let _ = retire(state, Volume::clone(&volume), LiveData::SetAside, permit.into());
-        }
-    }
-    recovery.images = state.protection.last_backup.iter().flat_map(|last| last.images.clone()).collect();
-    state.protection_mut().recovery = Some(recovery);
-}
-
 fn take_inventory(state: &mut State, node: NodeId, inventory: Option<&Inventory>, at: Timestamp) {
     let mut is_first = false;
-    update_recovery(state, |recovery| is_first = recovery.awaited.remove(&node));
+    update_recovery(state, |recovery| {
+        is_first = recovery.awaited.remove(&node);
+        recovery.former_managers.remove(&node);
+    });
     let Some(inventory) = inventory.filter(|_| state.node(&node).is_some()) else { return };
     disks::learn(state, node, &inventory.volumes, is_first, at);
-    for running in inventory.tasks.iter().filter(|_| is_first) {
-        if let Some(next) = with_task(state.clone(), node, running, at) {
-            *state = next;
-        }
+    if is_first {
+        super::adopt::adopt(state, node, &inventory.tasks, at);
     }
-}
-
-/// Gives its slot to a task that was started after the backup, if it runs what is wanted on the right data.
-fn with_task(mut state: State, node: NodeId, running: &RunningTask, at: Timestamp) -> Option<State> {
-    let &RunningTask { id, service, slot, .. } = running;
-    let owner =
-        state.service(&service).filter(|owner| owner.spec_version_of(slot) == running.spec_version)?;
-    let spec = Arc::clone(owner.template_of(slot));
-    let volumes: Vec<_> = cluster::of_slot(&state, &spec, slot).collect();
-    let has_its_data =
-        volumes.iter().all(|volume| volume.node() == Some(node) && running.volumes.contains(&volume.name));
-    if volumes.is_empty() || !has_its_data || state.task(&id).is_some() || !spec.container.generic.is_empty()
-    {
-        return None;
-    }
-    let stale: Vec<TaskId> = state.tasks_in_slot(&service, slot).map(|task| task.id).collect();
-    stale.iter().for_each(|task| state.remove_task(task));
-    let networks = state.networks_of(&spec);
-    let are_addresses_free = running.addresses.iter().all(|held| {
-        networks.contains(&held.network)
-            && state.network(&held.network).is_some_and(|network| state.is_free(network, held.address))
-    });
-    let create = Change::Create {
-        task: id,
-        service,
-        slot,
-        desired: Desired::Running,
-        failures: 0,
-        attempts: Attempts::default(),
-    };
-    carry_out(&mut state, &create, at)?;
-    carry_out(&mut state, &Change::Place { task: id, node }, at)?;
-    let placed = state
-        .task(&id)
-        .filter(|placed| are_addresses_free && placed.addresses.len() == running.addresses.len())?;
-    let task =
-        Task { state: TaskState::Starting, addresses: running.addresses.clone(), ..Task::clone(placed) };
-    state.remove_task(&id);
-    state.put_task(task);
-    Some(state)
 }
 
 fn set_policy(state: &mut State, mut policy: Option<BackupPolicy>, at: Timestamp) {

@@ -16,7 +16,7 @@ pub(super) fn apply(state: &mut State, reports: &[NodeReport], at: Timestamp) ->
                 continue;
             }
             let mut task = observed(task, status, at);
-            task.is_done |= task.state == TaskState::Complete && may_complete(state, &task);
+            task.is_done |= task.state == TaskState::Complete && state.may_complete(&task);
             if events.is_empty() {
                 state.begin();
             }
@@ -26,17 +26,6 @@ pub(super) fn apply(state: &mut State, reports: &[NodeReport], at: Timestamp) ->
         }
     }
     events
-}
-
-/// Whether an exit with code 0 is the end of a task's work: its service is being deployed, or it ended so before.
-fn may_complete(state: &State, task: &Task) -> bool {
-    let Some(service) = state.service(&task.service).filter(|service| service.spec.restart.may_complete)
-    else {
-        return false;
-    };
-    let rollout = state.stack_of(&task.spec.container).and_then(|stack| stack.rollout.as_ref());
-    rollout.is_some_and(|rollout| rollout.applied.contains_key(&service.spec.name))
-        || state.tasks_in_slot(&task.service, task.slot).any(|earlier| earlier.is_done)
 }
 
 fn observed(task: &Task, status: &TaskStatus, at: Timestamp) -> Task {

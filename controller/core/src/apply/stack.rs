@@ -38,6 +38,12 @@ pub(super) fn change(
         // A task may wait for a node that also suits services which the deploy will now not create.
         next.index.placement = next.version;
     }
+    if stack.rollout.is_none() {
+        // Tasks that have outlasted the deploy are not jobs, so they may be resumed from now on.
+        let tasks = next.services_of_stack(name).flat_map(|service| next.tasks_of_service(&service.id));
+        let nodes = tasks.filter_map(|task| task.node).collect();
+        next.touch_nodes(nodes);
+    }
     let is_removed = stack.rollout.is_none() && stack.revisions.last().is_some_and(is_removal);
     if let StackStep::Begin { revision, .. } = step {
         super::preview::keep_for_successor(&mut next, name);

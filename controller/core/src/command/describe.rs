@@ -21,6 +21,7 @@ impl Command {
             | Self::AdmitController { at, .. }
             | Self::AdmitNode { at, .. }
             | Self::ChangeAlerts { at, .. }
+            | Self::ChangeRecovery { at, .. }
             | Self::ChangeRegistry { at, .. }
             | Self::ChangeStack { at, .. }
             | Self::ChangeVolume { at, .. }

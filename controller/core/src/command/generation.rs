@@ -2,6 +2,7 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use super::protection::ProtectionChange;
+use super::recovery::RecoveryChange;
 use super::{Command, VolumeChange};
 use crate::generation::{self, COMPOSE};
 use crate::object::alert::AlertChange;
@@ -38,9 +39,12 @@ impl Command {
                 crate::object::underlay::Change::Set { .. } | crate::object::underlay::Change::FinishSwitch,
             ) => generation::UNDERLAY,
             Self::ChangeAccess(_) => generation::TEAMS,
+            Self::ChangeFollow(change) if change.step.is_about_left_data() => generation::RECOVERY,
             Self::ChangePreview(_) | Self::ChangeFollow(_) => generation::GIT,
+            Self::ChangeStartCheck(_) => generation::RECOVERY,
             Self::EndCanary { .. } => 10,
             Self::ChangeProtection { change, .. } => change.generation(),
+            Self::ChangeRecovery { change, .. } => change.generation(),
             Self::ChangeVolume { change, .. } => change.generation(),
             Self::SetFloatingAddresses { .. } => 7,
             Self::MoveTasks { .. } => 2,
@@ -121,16 +125,36 @@ impl ProtectionChange {
             Self::Acts { .. } => 0,
             Self::StartOver { .. } => generation::LASTING_RECORDS,
             // They change nothing, and so are not proposed, until `State::records` that generation.
-            Self::LearnBackups | Self::Repository { .. } | Self::CorrectFutureTimes => 0,
+            Self::LearnBackups | Self::Repository { .. } | Self::CorrectFutureTimes | Self::Listed { .. } => {
+                0
+            }
             // The leader asks `State::records_disks` instead.
-            Self::Restored { .. }
-            | Self::RestoredOnNewHosts { .. }
-            | Self::FoundAt { .. }
+            Self::FoundAt { .. }
             | Self::Inventory { .. }
             | Self::Trash { .. }
             | Self::BackedUp { .. }
             | Self::ImagesRestored { .. }
             | Self::RecoveryFailed { .. } => 0,
+        }
+    }
+}
+
+impl RecoveryChange {
+    fn generation(&self) -> u32 {
+        match self {
+            Self::ReplaceNode { .. } => generation::RECOVERY,
+            // The leader asks `State::records(RECOVERY)` instead: a controller that is joining must not delay a recovery.
+            Self::Begin(_)
+            | Self::GiveUpNodes
+            | Self::ExpectNode { .. }
+            | Self::ReadmitNode { .. }
+            | Self::SetRivals(_)
+            | Self::RestoreVolume { .. }
+            | Self::FailOverVolume { .. }
+            | Self::EmptyVolume { .. }
+            | Self::Complete
+            | Self::TakeOver
+            | Self::ResumeStack { .. } => 0,
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     object::{
         NetworkAddress,
         node_acts::DataAct,
-        protection::{BackupPolicy, ClusterBackup, DiskVolume, Trash},
+        protection::{BackupPolicy, ClusterBackup, DiskVolume, OtherCluster, Trash},
     },
 };
 
@@ -15,13 +15,6 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProtectionChange {
-    /// The State is from a backup, so the disks of its nodes know better.
-    Restored,
-    /// The State is from a backup, and its nodes are gone.
-    RestoredOnNewHosts {
-        /// Volumes get their latest backups, and not those that the State knows.
-        is_latest: bool,
-    },
     /// The cluster's backups were found at this address, with these keys, whatever the State says.
     FoundAt {
         /// The destination.
@@ -69,6 +62,15 @@ pub enum ProtectionChange {
     },
     /// The times of backups and copies that lie in the future count as now.
     CorrectFutureTimes,
+    /// The leader has had the backups in a repository listed.
+    Listed {
+        /// As restic names it.
+        repository: String,
+        /// Why its latest backup could not be restored; empty: it could.
+        problem: String,
+        /// The latest backup of another cluster in it.
+        other_cluster: Option<OtherCluster>,
+    },
 }
 
 /// What a node says of a repository.
@@ -87,6 +89,21 @@ pub struct RepositoryReport {
     pub deleted: Vec<String>,
     /// No backup with this volume ID is left in it; 0: some are.
     pub emptied_volume_id: u64,
+    /// The node has read data back. Since generation 20.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reading: Option<Reading>,
+}
+
+/// What came of reading a repository's data back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reading {
+    /// The part that was read is intact.
+    PartIntact,
+    /// All of it is.
+    Intact,
+    /// Some of it is not.
+    Damaged,
 }
 
 /// The data of one node, and who uses it.
@@ -94,7 +111,7 @@ pub struct RepositoryReport {
 pub struct Inventory {
     /// All that has an ID.
     pub volumes: Vec<DiskVolume>,
-    /// The tasks that run on those.
+    /// The tasks that run. Agents before generation 20 name only those that mount one of the volumes.
     pub tasks: Vec<RunningTask>,
 }
 

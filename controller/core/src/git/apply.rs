@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{RETRY_DELAYS, RUN_TIMEOUT};
+use super::{RETRY_DELAYS, RUN_TIMEOUT, left_data};
 use crate::access::sign_on;
 use crate::event::Event;
 use crate::ids::NodeId;
@@ -58,6 +58,12 @@ pub(crate) fn apply(state: &mut State, change: &Change) -> Result<Vec<Event>, Re
             follow.runs.retain(|run| run.target != target);
             preview::expire(state, &target.stack(stack), stack, *at);
         }
+        Step::Hold { id, data } => {
+            for run in follow.runs.iter_mut().filter(|run| run.id == *id) {
+                run.left_data.clone_from(data);
+            }
+        }
+        Step::LeaveData { commit } => left_data::agree(&mut follow, stack, commit)?,
     }
     state.begin();
     end_sessions(state, stack, &follow.runs);
@@ -92,6 +98,7 @@ fn create(state: &State, stack: &str, source: &Source, webhook: &Webhook) -> Res
         runs: Vec::new(),
         last_number: 0,
         deployed: None,
+        may_leave: None,
     })
 }
 
@@ -124,6 +131,9 @@ fn start(
         }
         _ => 0,
     };
+    if target == Target::Branch {
+        follow.may_leave.take_if(|consent| consent.commit != commit.id);
+    }
     follow.last_number += 1;
     follow.runs.push(Run {
         number: follow.last_number,
@@ -138,6 +148,7 @@ fn start(
         ended_at: Timestamp::default(),
         is_stale: false,
         is_reported: false,
+        left_data: Vec::new(),
     });
     let last: Vec<u64> = follow.last_runs().map(|run| run.number).collect();
     follow.runs.retain(|run| run.number + KEPT_RUNS > follow.last_number || last.contains(&run.number));
@@ -162,6 +173,7 @@ fn end(
     // A stale one may be of another branch.
     if run.target == Target::Branch && outcome == RunState::Deployed && !run.is_stale {
         follow.deployed = Some(run.commit.id.clone());
+        follow.may_leave = None;
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Findings about followed stacks: a forge that does not work, and commits that are not deployed.
 
+use super::left_data;
 use crate::finding::{Report, warning};
 use crate::object::alert::{Finding, Severity};
 use crate::object::git::{RunState, Target};
@@ -17,6 +18,20 @@ pub(crate) fn check(report: &mut Report<'_>) {
             follow.last_runs().filter(|run| matches!(run.state, RunState::Failed | RunState::Interrupted))
         {
             let stack = run.target.stack(name);
+            if left_data::waits(run) {
+                report.add(Finding {
+                    summary: format!(
+                        "stack {stack} does not run commit {}: {}. To keep using it, push a commit that mounts it, as \
+                         with `name:` on the new volume. To go on without it, run the command",
+                        run.commit,
+                        left_data::reason(&run.left_data)
+                    ),
+                    command: format!("ctl stack sync {name} --leave-data"),
+                    since: Some(run.ended_at),
+                    ..warning("git-run", "stack", &stack)
+                });
+                continue;
+            }
             report.add(Finding {
                 severity: if run.target == Target::Branch { Severity::Warning } else { Severity::Info },
                 summary: format!("stack {stack} does not run commit {}: {}", run.commit, run.message),

@@ -271,7 +271,8 @@ fn check_job(report: &mut Report<'_>, service: &Service, replicas: &Replicas<'_>
 
 fn check_schedule(report: &mut Report<'_>, service: &Service) {
     let name = &service.spec.name;
-    let missed = service.next_run.filter(|due| report.now.since(*due) > MAX_RUN_DELAY);
+    let is_held = crate::recovery::is_held(report.state);
+    let missed = service.next_run.filter(|due| !is_held && report.now.since(*due) > MAX_RUN_DELAY);
     let summary = match missed {
         Some(_) => format!("job {name} is overdue: its last run has not ended"),
         None if service.run_timed_out => format!("the last run of job {name} was stopped at its time limit"),

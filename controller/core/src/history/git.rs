@@ -19,7 +19,11 @@ pub(super) fn record(state: &State, command: &Command) -> Option<Record> {
         }
         Step::Unfollow => return Some(Record::new("stack", stack, "unfollow", "no longer follows git")),
         Step::Start { id, .. } | Step::End { id, .. } => id,
-        Step::Retry | Step::Reported { .. } | Step::Close { .. } => return None,
+        Step::Retry
+        | Step::Reported { .. }
+        | Step::Close { .. }
+        | Step::Hold { .. }
+        | Step::LeaveData { .. } => return None,
     };
     let run = state.follow(stack)?.runs.iter().find(|run| run.id == *id)?;
     let record = |action, verb: &str| {

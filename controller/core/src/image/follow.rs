@@ -31,6 +31,9 @@ pub fn is_busy(state: &State, service: &Service) -> bool {
 #[must_use]
 pub fn step(state: &State, service: &Service, digest: &str) -> Step {
     let last = state.followed.get(&service.id);
+    if crate::recovery::is_service_paused(state, service) {
+        return Step::Wait;
+    }
     if is_busy(state, service) || last.is_some_and(|last| last.digest == digest) {
         return Step::Wait;
     }

@@ -26,14 +26,23 @@ pub(crate) fn check(report: &mut Report<'_>) {
                 text::list(stopped.iter().map(String::as_str))
             ),
         };
+        let advice = match state.nodes().any(|node| node.promoted) {
+            true => {
+                "; start the other managers, or if they are lost for good, run `ctl cluster init --force-new-cluster` on one that is left"
+            }
+            false => "",
+        };
         report.add(Finding {
             severity: Severity::Critical,
-            summary: format!("the controllers have no leader: {tasks}, but nothing is changed or healed"),
+            summary: format!(
+                "the controllers have no leader: {tasks}, but nothing is changed or healed{advice}"
+            ),
             command: "ctl controller ls --stale".to_owned(),
             ..warning("no-leader", "cluster", "")
         });
     }
     check_outage(report);
+    check_clones(report);
     for node in state.nodes() {
         match node.status {
             NodeStatus::Down => add_down(report, node),
@@ -76,6 +85,24 @@ fn check_outage(report: &mut Report<'_>) {
     });
 }
 
+fn check_clones(report: &mut Report<'_>) {
+    for (id, addresses) in &report.observed.clones {
+        let Some(node) = report.state.node(id) else { continue };
+        let name = &node.name;
+        let clones = text::list(addresses.iter().map(String::as_str));
+
+        report.add(Finding {
+            summary: format!(
+                "the host at {clones} has a copy of the disk of node {name}, which is at {}: the copy is refused, and runs \
+                 no tasks. Switch it off, or take it out of the cluster",
+                node.description.address
+            ),
+            command: format!("ctl cluster leave   # on {clones}"),
+            ..warning("node-clone", "node", name)
+        });
+    }
+}
+
 fn add_down(report: &mut Report<'_>, node: &Node) {
     let name = &node.name;
     let stranded = report.stranded.get(&node.id);
@@ -86,6 +113,7 @@ fn add_down(report: &mut Report<'_>, node: &Node) {
     let has_data = report.state.cluster_volumes().any(|volume| {
         volume.node() == Some(node.id) || volume.copies.get(&node.id).is_some_and(|copy| copy.is_wanted)
     });
+    summary += "; if its host is lost for good, replace it";
     let severity = match node.availability {
         Availability::Drain if stranded.is_none() && (node.is_manager || has_data) => Severity::Warning,
         Availability::Drain if stranded.is_none() => Severity::Info,
@@ -94,7 +122,7 @@ fn add_down(report: &mut Report<'_>, node: &Node) {
     report.add(Finding {
         severity,
         summary,
-        command: format!("ctl node ps {name}"),
+        command: crate::recovery::hosts::replace_command(node),
         since: Some(node.status_since),
         ..warning("node-down", "node", name)
     });

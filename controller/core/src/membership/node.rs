@@ -6,21 +6,23 @@ use crate::event::Event;
 use crate::ids::{NodeId, TaskId};
 use crate::network::apply;
 use crate::object::{Availability, Node, NodeDescription, NodeStatus, Role};
+use crate::recovery::hosts;
 use crate::refusal::Refusal;
 use crate::spec::check_labels;
 use crate::state::State;
 use crate::time::Timestamp;
-use crate::volume::protection;
 
 /// The most bytes of a node's name; it is also a host name.
 const MAX_NAME_LEN: usize = 63;
 
+/// `make_way` may free the wished name, once the token is known to be good.
 pub(crate) fn admit(
     state: &mut State,
     id: NodeId,
     wished: &str,
     token_hash: &str,
     at: Timestamp,
+    make_way: fn(&mut State, &str, Timestamp) -> Vec<Event>,
 ) -> Result<Vec<Event>, Refusal> {
     let expiring = state.token(token_hash).filter(|token| token.expires > at && token.role == Role::Agent);
     let promoted = match expiring {
@@ -33,19 +35,37 @@ pub(crate) fn admit(
     if state.node(&id).is_some() {
         return Err(Refusal::Exists { object: format!("node {id}") });
     }
+
+    let mut events = make_way(state, &host_name(wished), at);
     let name = unique_name(state, wished);
+    let labels = hosts::take_labels(state, &name);
     state.begin();
+    add(state, id, &name, labels, promoted, at);
+
+    events.push(Event::NodeAdmitted { node: id, name });
+    Ok(events)
+}
+
+/// Adds a node that has not connected yet, within a write that has begun. The name is free.
+pub(crate) fn add(
+    state: &mut State,
+    id: NodeId,
+    name: &str,
+    labels: BTreeMap<String, String>,
+    promoted: bool,
+    at: Timestamp,
+) {
     let node = Node {
         id,
         version: 0,
-        name: name.clone(),
+        name: name.to_owned(),
         status: NodeStatus::Unknown,
         status_message: "has not connected yet".into(),
         status_since: at,
         down_since: None,
         is_in_outage: false,
         availability: Availability::default(),
-        labels: protection::take_former_labels(state, &name),
+        labels,
         description: NodeDescription::default(),
         joined_at: at,
         number: 0,
@@ -56,11 +76,10 @@ pub(crate) fn admit(
     };
     let node = apply::connect_node(state, node);
     state.put_node(node);
-    Ok(vec![Event::NodeAdmitted { node: id, name }])
 }
 
-/// `wished`, reduced to what a host name may hold, with "-2", "-3" ... when it is taken.
-fn unique_name(state: &State, wished: &str) -> String {
+/// `wished`, reduced to what a host name may hold.
+fn host_name(wished: &str) -> String {
     let keep = |c: char| {
         if c.is_ascii_alphanumeric() || c == '-' || c == '.' { c.to_ascii_lowercase() } else { '-' }
     };
@@ -68,6 +87,12 @@ fn unique_name(state: &State, wished: &str) -> String {
     if name.trim_matches(['-', '.']).is_empty() {
         name = "node".into();
     }
+    name
+}
+
+/// The [`host_name`], with "-2", "-3" ... when it is taken.
+pub(crate) fn unique_name(state: &State, wished: &str) -> String {
+    let name = host_name(wished);
     let mut unique = name.clone();
     let mut number = 1_u64;
     while state.node_by_name(&unique).is_some() {

@@ -7,6 +7,7 @@ use crate::finding::{NodeHealth, PathFault, Report, warning};
 use crate::object::Node;
 use crate::object::alert::{Finding, Severity};
 use crate::object::underlay::{Encryption, Settings};
+use crate::recovery::hosts;
 use crate::{generation, text};
 
 pub(crate) fn check(report: &mut Report<'_>) {
@@ -65,7 +66,9 @@ fn check_paths(report: &mut Report<'_>, reports: &[(&Node, &NodeHealth)]) {
     for (node, health) in reports {
         for (peer, fault) in health.faults.iter().filter_map(|(id, fault)| Some((state.node(id)?, *fault))) {
             let needs_relay = node.description.is_outbound_only && peer.description.is_outbound_only;
-            if peer.is_ready() && !(needs_relay && matches!(fault, PathFault::Relayed(_))) {
+            // Restored controllers take a node for ready until it has had time to answer.
+            let is_up = peer.is_ready() && !hosts::is_awaited(report.state, &peer.id);
+            if is_up && !(needs_relay && matches!(fault, PathFault::Relayed(_))) {
                 peers.entry((fault, &node.name)).or_default().insert(&peer.name);
                 peers.entry((fault, &peer.name)).or_default().insert(&node.name);
             }

@@ -57,6 +57,18 @@ pub struct Follow {
     pub last_number: u64,
     /// The commit of the branch that was deployed last. A history without it was force-pushed.
     pub deployed: Option<String>,
+    /// Until that commit is deployed, or another one runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub may_leave: Option<Consent>,
+}
+
+/// A person has agreed that one commit leaves data behind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consent {
+    /// Its whole hash.
+    pub commit: String,
+    /// The names of volumes, and paths of hosts.
+    pub data: Vec<String>,
 }
 
 /// The options of `ctl stack follow`. Secrets go by ID, so that nobody else's can take the name.
@@ -203,6 +215,9 @@ pub struct Run {
     pub is_stale: bool,
     /// The forge has its outcome.
     pub is_reported: bool,
+    /// The volumes and paths that its commit would have left behind, so that its deploy was refused.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_data: Vec<String>,
 }
 
 /// How far a run is.
@@ -261,4 +276,14 @@ pub enum Step {
     Reported { id: String },
     /// Forgets a pull request, and has its preview expire.
     Close { pull_request: u64 },
+    /// Notes why the deploy of a run is refused.
+    Hold { id: String, data: Vec<String> },
+    /// Has this commit run again, and lets it leave that data.
+    LeaveData { commit: String },
+}
+
+impl Step {
+    pub(crate) fn is_about_left_data(&self) -> bool {
+        matches!(self, Self::Hold { .. } | Self::LeaveData { .. })
+    }
 }

@@ -6,11 +6,16 @@ use std::{
 };
 
 use container_spec::mount::cluster::{Backup, Options};
+use container_spec::mount::lineage::Lineage;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::NodeId,
-    object::{File, Sealed, node_acts::NodeActs},
+    object::{
+        File, Sealed, is_zero,
+        node_acts::NodeActs,
+        recovery::{Recovery, Replacements},
+    },
     spec::Schedule,
     time::Timestamp,
 };
@@ -45,6 +50,15 @@ pub struct Protection {
     /// The last backup of the cluster from which nothing is missing. Since generation 18.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_complete: Option<Arc<CompleteBackup>>,
+    /// `None` until the cluster is restored from its destination. Since generation 20.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
+    /// The hosts that were given up, and what becomes of their volumes. Since generation 20.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub replacements: Replacements,
+    /// By repository. Since generation 20.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub checks: BTreeMap<String, Arc<RepositoryCheck>>,
 }
 
 /// A folder or bucket that has had backups.
@@ -190,6 +204,9 @@ pub struct ClusterBackup {
     /// What is tried again, if it is incomplete. Since generation 18.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry: Option<Retry>,
+    /// A checksum of the state as it was last saved, by this backup or after a change since. Since generation 20.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub state_checksum: u64,
 }
 
 /// What an incomplete backup of the cluster has yet to save.
@@ -204,18 +221,25 @@ pub struct Retry {
     pub lacks_state: bool,
 }
 
-/// What restored controllers have yet to learn or bring back.
+/// What the last looks at one repository have found. Each problem is empty if there was none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Recovery {
-    /// The nodes that have not said since what their disks hold.
-    pub awaited: BTreeSet<NodeId>,
-    /// The labels of the nodes that new hosts are to replace, by name, until such a host joins.
-    pub former_nodes: BTreeMap<String, BTreeMap<String, String>>,
-    /// The volumes to restore on those, each with the ID of its backup; empty: the latest.
-    pub volumes: BTreeMap<String, String>,
-    /// As [`ClusterBackup::images`], until they are restored.
-    pub images: Vec<String>,
-    /// Why the last attempt failed.
-    pub error: String,
+pub struct RepositoryCheck {
+    /// Why its latest backup could not be restored now.
+    pub problem: String,
+    /// Data that was read back did not match. That lasts until all of it has been read without a fault.
+    pub is_damaged: bool,
+    /// When a part of it was last read back, or else when it was first looked at.
+    pub read_at: Timestamp,
+    /// The latest backup that another cluster has made there.
+    pub other_cluster: Option<OtherCluster>,
+}
+
+/// A backup of another cluster in a repository of this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherCluster {
+    /// When it was made.
+    pub at: Timestamp,
+    /// One of the two clusters was restored from a backup of the other, so both have the same stacks.
+    pub is_twin: bool,
 }

@@ -128,6 +128,8 @@ pub struct BackupStatus {
     pub error: String,
     /// No backup is deleted until then, because `keep` was shortened or the volume was restored.
     pub keep_all_until: Option<Timestamp>,
+    /// Other data has taken the volume's place since its last backup. Since generation 20.
+    pub is_outdated: bool,
 }
 
 /// What "the latest backup" means. In a folder that is not shared, each node that has had the volume has another latest one.
@@ -297,6 +299,16 @@ impl Volume {
     #[must_use]
     pub fn stops_tasks(&self) -> bool {
         self.is_finishing() || self.is_being_replaced()
+    }
+
+    /// Whether no other node can take the volume over: it has no copies and no lease, and is not being moved or replaced.
+    #[must_use]
+    pub fn stays_on_its_node(&self) -> bool {
+        matches!(self.state, VolumeState::Ready { .. })
+            && self.is_on_own_disk()
+            && self.options.copies == 0
+            && self.options.failover.is_none()
+            && !self.copies.values().any(|copy| copy.is_wanted)
     }
 
     #[must_use]

@@ -24,22 +24,22 @@ pub struct VolumeClone {
     pub source: Arc<Volume>,
     /// The record of the new one.
     pub volume: DataLocation,
-    labels: BTreeMap<String, String>,
+    /// The backup of `source` that it is restored from. With `None` it is a copy of the present data.
+    pub backup: Option<Origin>,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 impl VolumeClone {
     /// The commands that create it.
     #[must_use]
     pub fn commands(&self, at: Timestamp) -> Vec<Command> {
+        let present = || Origin::Volume { name: self.source.name.clone(), snapshot: String::new() };
         let create = self.source.node().map(|node| VolumeChange::Create {
             name: self.volume.name.clone(),
             node,
             labels: self.labels.clone(),
             options: Options { size: self.source.options.size, ..Options::default() },
-            pending: Pending::Create(Some(Origin::Volume {
-                name: self.source.name.clone(),
-                snapshot: String::new(),
-            })),
+            pending: Pending::Create(Some(self.backup.clone().unwrap_or_else(present))),
         });
         let create = create.map(|change| Command::ChangeVolume { change: Box::new(change), at });
         create.into_iter().chain([Command::LocateVolumes { volumes: vec![self.volume.clone()] }]).collect()
@@ -92,7 +92,8 @@ impl Cloner<'_> {
                 ));
             } else if let Some(source) = self.source_of(twin, &own)? {
                 let volume = DataLocation { name: own.name, ..source.location(self.stack) };
-                clones.push(VolumeClone { source, volume, labels: own.mount.volume.labels.clone() });
+                let labels = own.mount.volume.labels.clone();
+                clones.push(VolumeClone { source, volume, backup: None, labels });
             } else {
                 warnings.push(format!(
                     "volume {}: starts empty, because stack {} has no such volume on a node's disk",
@@ -132,7 +133,7 @@ impl Cloner<'_> {
     }
 
     /// For a volume that an image declares. The node finds the clone by its label.
-    fn of_anonymous(
+    pub(crate) fn of_anonymous(
         &self,
         spec: &ServiceSpec,
         record: &DataLocation,
@@ -153,6 +154,7 @@ impl Cloner<'_> {
                 (SLOT_LABEL.to_owned(), format!("{}.1:{target}", spec.name)),
             ]
             .into(),
+            backup: None,
             source,
         }))
     }

@@ -60,13 +60,16 @@ pub fn violations(state: &State, spec: &ServiceSpec) -> Vec<String> {
     found
 }
 
+pub(crate) fn is_readable_system_path(path: &str) -> bool {
+    !path.contains("..")
+        && READABLE_SYSTEM_PATHS.iter().any(|known| std::path::Path::new(path).starts_with(known))
+}
+
 fn of_mount(stack: &str, mount: &Mount) -> Option<String> {
     let source = &mount.source;
     match mount.kind {
         Kind::Bind => {
-            let path = std::path::Path::new(source);
-            let is_harmless = mount.storage() != Storage::None
-                || READABLE_SYSTEM_PATHS.iter().any(|known| path.starts_with(known));
+            let is_harmless = mount.storage() != Storage::None || is_readable_system_path(source);
             (!mount.read_only || !is_harmless || source.contains(".."))
                 .then(|| format!("the host's path {source}"))
         }

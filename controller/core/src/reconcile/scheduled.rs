@@ -35,6 +35,10 @@ pub(super) fn plan(view: &View, service: &Service, is_idle: bool, now: Timestamp
         _ => return outcome.changes.push(schedule(false)),
     };
 
+    if service.open_run().is_none() && crate::recovery::is_held(&view.state) {
+        return outcome.look_again(now.plus(POLL));
+    }
+
     let is_due = is_due(view, service, now);
     if !is_due {
         outcome.look_again(if view.clock_lead.is_zero() { next } else { now.plus(POLL) });

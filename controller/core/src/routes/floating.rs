@@ -21,7 +21,9 @@ impl State {
 
     /// The nodes that may hold them. One that is down stays among them, so that an outage changes nobody's majority.
     pub fn floating_candidates(&self) -> impl Iterator<Item = &Arc<Node>> {
-        let limit = if self.floating_addresses().is_empty() { 0 } else { MAX_CANDIDATES };
+        // In a rehearsal, the addresses are in use by the real cluster.
+        let is_unused = self.floating_addresses().is_empty() || crate::recovery::is_rehearsal(self);
+        let limit = if is_unused { 0 } else { MAX_CANDIDATES };
         self.nodes()
             .filter(|node| node.description.agent_generation >= AGENT_GENERATION && self.is_router(&node.id))
             .take(limit)

@@ -48,6 +48,13 @@ pub fn previous(of: IpAddr) -> IpAddr {
     address(of, number(of).saturating_sub(1))
 }
 
+/// The address that is half of the range `first..=last` after `of`, going on at `first` when the range ends.
+pub(crate) fn opposite(of: IpAddr, first: IpAddr, last: IpAddr) -> IpAddr {
+    let half = number(last).saturating_sub(number(first)) / 2;
+    let offset = number(of).saturating_sub(number(first));
+    address(first, number(first) + if offset < half { offset + half } else { offset - half })
+}
+
 /// How many steps it is from one address to a later one of its family.
 pub(crate) fn distance(from: IpAddr, to: IpAddr) -> usize {
     usize::try_from(number(to).saturating_sub(number(from))).unwrap_or(usize::MAX)

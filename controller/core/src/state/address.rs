@@ -97,6 +97,19 @@ impl State {
             && !self.index.held.contains(&NetworkAddress { network: network.id, address })
     }
 
+    /// Gives out addresses from the other half of each pool from now on. In a restored State, the next ones are those that
+    /// tasks have got since the backup, and their nodes have yet to say so.
+    pub(crate) fn skip_next_addresses(&mut self) {
+        for known in self.networks.values().cloned().collect::<Vec<_>>() {
+            let mut network = Network::clone(&known);
+            for (pool, next) in network.spec.pools.iter().zip(&mut network.next) {
+                let (first, last) = pool.members();
+                *next = subnet::opposite(*next, first, last);
+            }
+            self.networks.insert_mut(network.id, network.into());
+        }
+    }
+
     /// The first free one from `next` on, and then from the beginning.
     fn free_address(&self, network: NetworkId, pool: &AddressPool, next: IpAddr) -> Option<IpAddr> {
         let (first, last) = pool.members();

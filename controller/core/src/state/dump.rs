@@ -15,6 +15,7 @@ use crate::object::registry::Registry;
 use crate::object::routing::Routing;
 use crate::object::sign_on::SignOn;
 use crate::object::source::Followed;
+use crate::object::start_check::StartCheck;
 use crate::object::trust::Trust;
 use crate::object::{
     AttachedContainer, AuditEntry, Cluster, Controller, DataLocation, File, Network, Node, Service, Stack,
@@ -77,6 +78,8 @@ pub(super) struct Dump {
     previews: Table<String, Preview>,
     #[serde(skip_serializing_if = "is_unused")]
     follows: Table<String, Follow>,
+    #[serde(skip_serializing_if = "is_unused")]
+    start_checks: Table<String, StartCheck>,
     #[serde(rename = "volumes", skip_serializing_if = "Vec::is_empty")]
     locations: Vec<Arc<DataLocation>>,
     #[serde(rename = "cluster_volumes", skip_serializing_if = "Vec::is_empty")]
@@ -117,6 +120,7 @@ impl From<State> for Dump {
             isolated: state.isolated,
             previews: state.previews,
             follows: state.follows,
+            start_checks: state.start_checks,
             followed: state.followed.iter().map(|(id, last)| (*id, last.clone())).collect(),
             tokens: state.tokens.values().cloned().collect(),
             controllers: state.controllers.values().cloned().collect(),
@@ -155,6 +159,7 @@ impl TryFrom<Dump> for State {
             isolated: dump.isolated,
             previews: dump.previews,
             follows: dump.follows,
+            start_checks: dump.start_checks,
             followed: dump.followed.into_iter().collect(),
             last_controller: dump.last_controller,
             slot_nodes: dump.slot_nodes.into_iter().collect(),

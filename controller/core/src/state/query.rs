@@ -258,6 +258,17 @@ impl State {
         task.node.is_some_and(|id| self.node(&id).is_none_or(|node| node.status == NodeStatus::Down))
     }
 
+    /// Whether an exit with code 0 is the end of a task's work: its service is being deployed, or it ended so before.
+    pub(crate) fn may_complete(&self, task: &Task) -> bool {
+        let Some(service) = self.service(&task.service).filter(|service| service.spec.restart.may_complete)
+        else {
+            return false;
+        };
+        let rollout = self.stack_of(&task.spec.container).and_then(|stack| stack.rollout.as_ref());
+        rollout.is_some_and(|rollout| rollout.applied.contains_key(&service.spec.name))
+            || self.tasks_in_slot(&task.service, task.slot).any(|earlier| earlier.is_done)
+    }
+
     /// Whether a task is the cluster's record that a job, or a stack's service that ends, has done its work. Without it the
     /// work would be done again. A global job has one slot for each node, which goes with that node.
     #[must_use]

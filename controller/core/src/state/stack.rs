@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     ids::ServiceId,
-    object::{STACK_LABEL, Service, Stack, git::Follow, preview::Preview},
+    object::{STACK_LABEL, Service, Stack, git::Follow, preview::Preview, start_check::StartCheck},
     spec::ContainerSpec,
     state::State,
 };
@@ -60,6 +60,17 @@ impl State {
     /// All stacks that follow git, by name.
     pub fn follows(&self) -> impl Iterator<Item = (&String, &Arc<Follow>)> {
         self.follows.iter()
+    }
+
+    /// The checks that this stack starts from its backup.
+    #[must_use]
+    pub fn start_check(&self, stack: &str) -> Option<&Arc<StartCheck>> {
+        self.start_checks.get(stack)
+    }
+
+    /// Those of all stacks, by name.
+    pub fn start_checks(&self) -> impl Iterator<Item = (&String, &Arc<StartCheck>)> {
+        self.start_checks.iter()
     }
 
     /// The services that carry the label of a stack.

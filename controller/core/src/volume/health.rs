@@ -43,7 +43,7 @@ pub(crate) fn check(report: &mut Report<'_>) {
                 summary: format!("volume {name}: {}", copies.join("; ")),
                 command: way_on(report, &groups, volume)
                     .or_else(|| free_name(report, volume))
-                    .unwrap_or_else(|| format!("ctl volume inspect {name}")),
+                    .unwrap_or_else(|| format!("ctl volume inspect --cluster {name}")),
                 is_symptom: is_holder_down
                     || volume.copies.iter().any(|(node, copy)| copy.is_wanted && is_down(node)),
                 ..warning("volume-copy", "volume", name)
@@ -113,7 +113,7 @@ fn check_failover(report: &mut Report<'_>, volume: &Volume) {
     let name = &volume.name;
     let finding = |summary: String| Finding {
         summary,
-        command: format!("ctl volume inspect {name}"),
+        command: format!("ctl volume inspect --cluster {name}"),
         ..warning("failover", "volume", name)
     };
     if volume.fence().is_some() {

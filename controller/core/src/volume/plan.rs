@@ -105,52 +105,82 @@ fn anonymous<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item 
     mounted.filter_map(|record| Some((&record.name, anonymous_target(state, record)?)))
 }
 
-/// One warning for each volume or path with data that a service stops mounting, and for each new one that the trash has.
-#[must_use]
-pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<String> {
-    let has_data = |name: &str| locate(state, stack, name).is_some_and(|known| !known.is_new);
-    let wanted: BTreeSet<String> =
-        specs.iter().flat_map(|spec| all_sources(spec)).map(|source| source.name).collect();
-    let mut warnings = BTreeSet::new();
+/// A volume or path with data that a service stops mounting.
+struct Left<'a> {
+    service: &'a str,
+    name: String,
+    /// What the service mounts there instead.
+    successor: Option<Source<'a>>,
+}
+
+fn has_data(state: &State, stack: &str, name: &str) -> bool {
+    locate(state, stack, name).is_some_and(|known| !known.is_new)
+}
+
+fn mounted_names(specs: &[&ServiceSpec]) -> BTreeSet<String> {
+    specs.iter().flat_map(|spec| all_sources(spec)).map(|source| source.name).collect()
+}
+
+fn left<'a>(state: &'a State, stack: &'a str, specs: &[&'a ServiceSpec]) -> Vec<Left<'a>> {
+    let wanted = mounted_names(specs);
+    let mut all = Vec::new();
     for old in state.services_of_stack(stack).map(|service| &service.spec).filter(|_| !specs.is_empty()) {
-        let new = specs.iter().find(|spec| spec.name == old.name);
-        let mounts = || new.into_iter().flat_map(|new| all_sources(new));
+        let new = specs.iter().copied().find(|spec| spec.name == old.name);
+        let mounts = || new.into_iter().flat_map(all_sources);
         let is_kept = |name: &String| {
             if new.is_some() { mounts().any(|source| source.name == *name) } else { wanted.contains(name) }
         };
-        let named = written(old).filter(|source| has_data(&source.name) && !is_kept(&source.name));
+        let named =
+            written(old).filter(|source| has_data(state, stack, &source.name) && !is_kept(&source.name));
         let mut left: Vec<(String, &str)> =
             named.map(|source| (source.name, source.mount.target.as_str())).collect();
         for (name, target) in anonymous(state, old) {
             let is_left = new.is_none_or(|new| new.options.mounts.iter().any(|mount| covers(mount, target)));
             left.extend((is_left && !wanted.contains(name)).then(|| (name.clone(), target)));
         }
+
         for (name, target) in left {
             let successor =
                 mounts().find(|source| source.mount.target == target && source.name == source.mount.source);
-            let instead = match successor {
-                Some(next)
-                    if has_data(&next.name)
-                        || next.mount.kind != Kind::Volume
-                        || location::is_host_path(&name) =>
-                {
-                    format!(", for {}", title(&next.name))
-                }
-                Some(next) => format!(
-                    ", for volume {0}; to go on with the data, give that volume `name: {name}` in the file, or let nothing write until you have run: ctl volume rename --replace {name} {0}",
-                    next.name
-                ),
-                None => String::new(),
-            };
-            warnings.insert(format!(
-                "service {} leaves {}, which keeps its data{instead}",
-                old.name,
-                title(&name)
-            ));
+            all.push(Left { service: &old.name, name, successor });
         }
     }
+    all
+}
 
-    for name in wanted.iter().filter(|name| !has_data(name)) {
+/// The volumes and paths with data that the stack stops mounting, or that a service exchanges for others.
+#[must_use]
+pub fn left_behind(state: &State, stack: &str, specs: &[&ServiceSpec]) -> BTreeSet<String> {
+    let wanted = mounted_names(specs);
+    let all = left(state, stack, specs).into_iter();
+    all.filter(|left| left.successor.is_some() || !wanted.contains(&left.name))
+        .map(|left| left.name)
+        .collect()
+}
+
+/// One warning for each volume or path with data that a service stops mounting, and for each new one that the trash has.
+#[must_use]
+pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<String> {
+    let mut warnings = BTreeSet::new();
+    for Left { service, name, successor } in left(state, stack, specs) {
+        let instead = match successor {
+            Some(next)
+                if has_data(state, stack, &next.name)
+                    || next.mount.kind != Kind::Volume
+                    || location::is_host_path(&name) =>
+            {
+                format!(", for {}", title(&next.name))
+            }
+            Some(next) => format!(
+                ", for volume {0}; to go on with the data, give that volume `name: {name}` in the file, or let nothing write until you have run: ctl volume rename --replace {name} {0}",
+                next.name
+            ),
+            None => String::new(),
+        };
+        warnings.insert(format!("service {service} leaves {}, which keeps its data{instead}", title(&name)));
+    }
+
+    for name in mounted_names(specs).iter().filter(|name| !has_data(state, stack, name)) {
         warnings.extend(earlier_data(state, name));
     }
     for mount in specs.iter().flat_map(|spec| &spec.options.mounts) {

@@ -1,39 +1,25 @@
-//! Which data has backups, what is in the trash, and what a recovery does next.
+//! Which data has backups, what is in the trash, and what restored controllers have yet to learn or bring back.
 
+pub mod checks;
 pub(crate) mod future;
 pub(crate) mod health;
 pub mod places;
 pub mod repositories;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use container_spec::mount::cluster::Backup;
 
-use super::cluster::group::Groups;
-use super::cluster::{owner, remedy};
-use crate::object::protection::{DiskVolume, Recovery};
+use super::cluster::owner;
+use crate::object::protection::DiskVolume;
 use crate::object::volume::Volume;
 use crate::object::{File, Node, STACK_LABEL, StackState};
+use crate::recovery::update_recovery;
+pub use crate::recovery::{awaited, is_learning, is_recovering};
 use crate::spec::FileKind;
 use crate::state::State;
-use crate::time::Timestamp;
 use crate::volume;
-
-/// How long after the last host has joined a recovery waits for the one with a volume's former name.
-const HOST_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The nodes that have not told restored controllers what they have.
-pub fn awaited(state: &State) -> impl Iterator<Item = &Arc<Node>> {
-    state.protection.recovery.iter().flat_map(|recovery| &recovery.awaited).filter_map(|id| state.node(id))
-}
-
-/// Whether one of those has not been given up. Until then nothing is decided about data.
-#[must_use]
-pub fn is_learning(state: &State) -> bool {
-    awaited(state).any(|node| node.is_ready() || node.is_in_outage)
-}
 
 /// Whether tasks would miss their images. After a failure those that can start do.
 pub(crate) fn awaits_images(state: &State) -> bool {
@@ -44,36 +30,11 @@ pub(crate) fn awaits_images(state: &State) -> bool {
         .is_some_and(|recovery| !recovery.images.is_empty() && recovery.error.is_empty())
 }
 
-/// Whether images or volumes have yet to come back on new hosts.
-#[must_use]
-pub fn is_recovering(state: &State) -> bool {
-    state
-        .protection
-        .recovery
-        .as_ref()
-        .is_some_and(|recovery| !recovery.images.is_empty() || !recovery.volumes.is_empty())
-}
-
-/// Whether a recovery has yet to bring a volume back.
+/// Whether a recovery, or the replacement of its host, has yet to bring a volume back.
 #[must_use]
 pub fn awaits_restore(state: &State, name: &str) -> bool {
-    state.protection.recovery.as_ref().is_some_and(|recovery| recovery.volumes.contains_key(name))
-}
-
-/// The node on which a recovery restores a volume now.
-#[must_use]
-pub fn recovery_node<'a>(state: &'a State, name: &str, now: Timestamp) -> Option<&'a Arc<Node>> {
-    if !awaits_restore(state, name) {
-        return None;
-    }
-
-    let former = &state.volume(name)?.node_name;
-    let is_expected = state.node_by_name(former).is_none_or(|node| !node.is_ready());
-    let may_join = state.nodes().any(|node| now.since(node.joined_at) < HOST_TIMEOUT);
-    if is_expected && may_join {
-        return None;
-    }
-    remedy::homes(state, &Groups::of(state), name).first().copied()
+    state.protection.replacements.volumes.contains_key(name)
+        || state.protection.recovery.as_ref().is_some_and(|recovery| recovery.volumes.contains_key(name))
 }
 
 /// A volume's own policy, or else the cluster's.
@@ -183,16 +144,12 @@ pub fn in_trash<'a>(
     all.filter(move |(.., entry)| entry.name == name)
 }
 
-/// The labels of the node that a new host of this name replaces.
-pub(crate) fn take_former_labels(state: &mut State, name: &str) -> BTreeMap<String, String> {
-    let mut labels = None;
-    update_recovery(state, |recovery| labels = recovery.former_nodes.remove(name));
-    labels.unwrap_or_default()
-}
-
 /// A volume has its data again, or was given up.
 pub(crate) fn needs_no_restore(state: &mut State, name: &str) {
     update_recovery(state, |recovery| drop(recovery.volumes.remove(name)));
+    if state.protection.replacements.volumes.contains_key(name) {
+        state.protection_mut().replacements.volumes.remove(name);
+    }
 }
 
 /// A volume outlives its stack, and so does the secret that opens its backups.
@@ -209,10 +166,4 @@ pub(crate) fn keep_secret(state: &mut State, removed: Arc<File>) {
             || places::need_secret(state, name)
     });
     state.protection_mut().secrets = secrets;
-}
-
-pub(crate) fn update_recovery(state: &mut State, change: impl FnOnce(&mut Recovery)) {
-    if state.protection.recovery.is_some() {
-        state.protection_mut().recovery.as_mut().map(change);
-    }
 }

@@ -3,10 +3,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use controller_core::command::recovery::RecoveryChange;
 use controller_core::{
     Change, Command, ContainerSpec, Control, Event, INGRESS, Ids, ImageSource, Input, NetworkId, NetworkSpec,
     Node, NodeDescription, NodeId, Refusal, Resources, Role, Service, ServiceSpec, State, Subnet, TaskStatus,
-    Timestamp, Units, history,
+    Timestamp, Units, history, recovery,
 };
 
 use crate::agent::{Agent, Behaviour};
@@ -115,6 +116,11 @@ impl Cluster {
         if let [Event::Refused(refusal), ..] = self.apply(command).as_slice() {
             panic!("refused: {refusal}");
         }
+    }
+
+    /// Applies a step of a recovery.
+    pub(crate) fn recover(&mut self, change: RecoveryChange) {
+        self.must(&recovery::command(change, self.now));
     }
 
     pub(crate) fn refused(&mut self, command: &Command) -> Refusal {

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use controller_core::command::protection::ProtectionChange;
+use controller_core::command::recovery::RecoveryChange;
+use controller_core::object::recovery::{self, RecoveryOptions};
 use controller_core::spec::Schedule;
 use controller_core::{Availability, Change, Command, Mode, ServiceSpec, TaskState, Timestamp};
 use proptest::prelude::*;
@@ -79,11 +80,19 @@ fn a_completed_job_stays_complete_when_its_node_is_removed_until_it_is_changed()
 #[test]
 fn a_completed_job_does_not_run_again_after_a_recovery_on_new_hosts() {
     let mut cluster = completed();
-    let change = Box::new(ProtectionChange::RestoredOnNewHosts { is_latest: true });
-    cluster.must(&Command::ChangeProtection { change, at: cluster.now });
+    let options = RecoveryOptions {
+        backup_at: cluster.now,
+        is_latest: true,
+        is_earlier: false,
+        mode: recovery::Mode::NewHosts,
+    };
+    cluster.recover(RecoveryChange::Begin(Some(options)));
     cluster.agents.clear();
+    cluster.recover(RecoveryChange::GiveUpNodes);
 
     cluster.join("n1", NODE);
+    run(&mut cluster, 10);
+    cluster.recover(RecoveryChange::Complete);
     run(&mut cluster, 10);
     assert_eq!(created(&cluster), 1);
     assert!(is_converged(&cluster));

@@ -145,8 +145,17 @@ async fn promote(
 ) -> Result<(), ApiError> {
     let Node { id, name, .. } = node;
     let store = &context.store;
-    if node.is_manager && running.is_none() {
+    if node.promoted && running.is_none() {
         return Ok(());
+    }
+    if running.is_none()
+        && let Some(number) = store.state().controllers().find(|one| node.hosts(one)).map(|one| one.number)
+    {
+        return Err(ApiError::Precondition(format!(
+            "node {name} was not promoted: controller {number} runs on its host, but not under its agent, which will not \
+             start it after a reboot. Either run that controller as a service (roadstead-controller), or replace it: promote \
+             another node, run `ctl controller rm {number}`, and promote {name} again"
+        )));
     }
     if node.description.agent_generation < RUNS_CONTROLLERS && running.is_none() {
         return Err(ApiError::Precondition(format!(

@@ -1,16 +1,19 @@
 //! Reads the backup of a whole cluster from its destination. There is no node yet, so this host runs restic.
 
+use std::collections::BTreeSet;
 use std::process::{Command as Program, Stdio};
 use std::time::Duration;
 
 use container_spec::mount::backup::{Keys, ORDER_TAG, PASSWORD, check_repository};
+use container_spec::mount::lineage::{LINEAGE_TAG, Relation, UNTAGGED};
 use controller_base::clock::clock;
 use controller_ca::Ca;
 use controller_ca::backup::{self, Saved};
 use controller_core::command::protection::ProtectionChange;
+use controller_core::object::recovery::RecoveryOptions;
 use controller_core::object::volume::Volume;
 use controller_core::volume::protection::{self, places};
-use controller_core::{Command, apply};
+use controller_core::{Command, Timestamp, apply, recovery};
 use controller_volumes::protection::{IMAGES_REPOSITORY, STATE_REPOSITORY, seal, secret};
 use serde::Deserialize;
 
@@ -32,9 +35,17 @@ struct Snapshot {
 
 impl Snapshot {
     /// Sorts backups as they were made, also where a clock was wrong.
-    fn order_ms(&self) -> i64 {
-        let tagged = self.tags.iter().find_map(|tag| tag.strip_prefix(ORDER_TAG)?.parse().ok());
-        tagged.unwrap_or_else(|| self.time.parse::<jiff::Timestamp>().unwrap_or_default().as_millisecond())
+    fn order_ms(&self) -> u64 {
+        let time = || self.time.parse::<jiff::Timestamp>().unwrap_or_default().as_millisecond();
+        self.number_after(ORDER_TAG).unwrap_or_else(|| time().try_into().unwrap_or_default())
+    }
+
+    fn lineage(&self) -> u64 {
+        self.number_after(LINEAGE_TAG).unwrap_or(UNTAGGED)
+    }
+
+    fn number_after(&self, prefix: &str) -> Option<u64> {
+        self.tags.iter().find_map(|tag| tag.strip_prefix(prefix)?.parse().ok())
     }
 
     fn title(&self) -> String {
@@ -109,26 +120,58 @@ impl Repository {
 #[derive(Debug)]
 pub struct Source {
     pub(super) saved: Saved,
-    pub(super) is_latest: bool,
-    ca: Ca,
+    /// All but the mode, which is the user's.
+    pub(super) options: RecoveryOptions,
+    pub(super) ca: Ca,
     chosen: Snapshot,
     all: Vec<Snapshot>,
 }
 
-fn choose<'a>(all: &'a [Snapshot], id: Option<&str>) -> Result<&'a Snapshot, String> {
+/// The newest backup of a cluster that is not `backup`'s: it has another ID, or is a copy that ran at the same time.
+fn other_cluster<'a>(all: &'a [Snapshot], backup: &Snapshot) -> Option<&'a Snapshot> {
+    let last_at = |lineage: u64| {
+        let last = all.iter().rfind(|it| it.hostname == backup.hostname && it.lineage() == lineage);
+        last.map_or(0, Snapshot::order_ms)
+    };
+
+    let mut seen = BTreeSet::new();
+    all.iter().rev().filter(|other| seen.insert((&other.hostname, other.lineage()))).find(|other| {
+        let are_copies =
+            other.lineage() != backup.lineage() && ![other.lineage(), backup.lineage()].contains(&UNTAGGED);
+        // The ID of a lineage is the time at which it began.
+        let older = other.lineage().min(backup.lineage());
+        let newer = other.lineage().max(backup.lineage());
+        other.hostname != backup.hostname || are_copies && last_at(older) > newer
+    })
+}
+
+/// The backup `id`, or the latest, and what that choice means.
+fn choose<'a>(all: &'a [Snapshot], id: Option<&str>) -> Result<(&'a Snapshot, RecoveryOptions), String> {
     let newest = all.last().ok_or("it has no backup of a cluster")?;
-    match (id, all.iter().rfind(|other| other.hostname != newest.hostname)) {
+    let chosen = match (id, other_cluster(all, newest)) {
         (Some(id), _) => all
             .iter()
             .find(|known| id.starts_with(&known.short_id))
-            .ok_or_else(|| format!("it has no backup {id}; its newest is {}", newest.title())),
-        (None, Some(other)) => Err(format!(
-            "it has backups of several clusters; name one with --backup, such as {} or {}",
-            newest.title(),
-            other.title()
-        )),
-        (None, None) => Ok(newest),
-    }
+            .ok_or_else(|| format!("it has no backup {id}; its newest is {}", newest.title()))?,
+        (None, Some(other)) => {
+            return Err(format!(
+                "it has backups of several clusters; name one with --backup, such as {} or {}",
+                newest.title(),
+                other.title()
+            ));
+        }
+        (None, None) => newest,
+    };
+
+    // Beside another cluster, an ID is needed even for the latest backup.
+    let other = other_cluster(all, chosen);
+    let mut later =
+        all.iter().filter(|it| it.hostname == chosen.hostname && it.order_ms() > chosen.order_ms());
+    let is_earlier = later.any(|it| other.is_none() || it.lineage() == chosen.lineage());
+    let is_latest = id.is_none() || other.is_some() && !is_earlier;
+
+    let backup_at = Timestamp(chosen.order_ms());
+    Ok((chosen, RecoveryOptions { backup_at, is_latest, is_earlier, ..RecoveryOptions::default() }))
 }
 
 impl Source {
@@ -147,7 +190,8 @@ impl Source {
         let repository =
             Repository { location, keys: Keys { password: keys.derived_password(), ..keys.clone() } };
         let all = repository.list().map_err(RecoveryError::Source)?;
-        let chosen = choose(&all, id).map_err(failed)?.clone();
+        let (chosen, options) = choose(&all, id).map_err(failed)?;
+        let chosen = chosen.clone();
         let file = repository.read(&chosen.short_id, Stdio::piped()).map_err(RecoveryError::Source)?;
         let mut saved = backup::open(&file, old_password.unwrap_or(&keys.password))
             .map_err(|error| failed(format!("backup {}: {error}", chosen.title())))?;
@@ -155,7 +199,27 @@ impl Source {
         // The store may have moved, or have other keys by now.
         let found = ProtectionChange::FoundAt { to: destination.to_owned(), secret: seal(&ca, secret)? };
         apply(&mut saved.state, &Command::ChangeProtection { change: Box::new(found), at: clock() });
-        Ok(Self { saved, is_latest: id.is_none(), ca, chosen, all })
+        Ok(Self { saved, options, ca, chosen, all })
+    }
+
+    /// If the state was saved within a day of a restore to an earlier time: the newest backup which that has passed over.
+    /// That restore may have been a mistake.
+    pub(super) fn passed_over(&self) -> Option<String> {
+        let restore = recovery::full(&self.saved.state).filter(|full| full.options.is_earlier)?;
+        if self.options.backup_at.since(restore.began_at) > Duration::from_secs(24 * 3600) {
+            return None;
+        }
+
+        let between = restore.options.backup_at.0 + 1..restore.began_at.0;
+        let is_passed_over =
+            |it: &&Snapshot| it.hostname == self.chosen.hostname && between.contains(&it.order_ms());
+        self.all.iter().rfind(is_passed_over).map(Snapshot::title)
+    }
+
+    /// restic's ID of the backup.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.chosen.short_id
     }
 
     /// Reads all that a restore would, and tells `say` of each part.
@@ -175,7 +239,9 @@ impl Source {
         ));
         let last = state.protection().last_backup.clone().unwrap_or_default();
         let images = last.images.iter().map(|id| ("images".to_owned(), self.read_images(id)));
-        let covered = state.volumes().filter(|volume| protection::backup_of(state, volume).is_some());
+        let covered = state
+            .volumes()
+            .filter(|volume| protection::backup_of(state, volume).is_some() && !volume.is_new());
         let volumes = covered.map(|volume| (format!("volume {}", volume.name), self.read_volume(volume)));
         let recorded =
             (!last.error.is_empty()).then(|| ("when it was made".to_owned(), Err(last.error.clone())));
@@ -237,9 +303,12 @@ impl Source {
     /// Reads the backup that a restore would take of those with this volume ID.
     fn read_latest(&self, repository: &Repository, volume: &Volume, id: u64) -> Result<String, String> {
         let owner = format!("roadstead-{id}");
-        let named = if self.is_latest { None } else { volume.backups.last.as_ref() };
+        let lineage = recovery::lineage(&self.saved.state);
+        let named = if self.options.is_latest { None } else { volume.backups.last.as_ref() };
         let is_meant = |snapshot: &Snapshot| {
-            snapshot.hostname == owner && named.is_none_or(|named| named.id == snapshot.short_id)
+            snapshot.hostname == owner
+                && lineage.relation(snapshot.lineage(), snapshot.order_ms()) != Relation::Foreign
+                && named.is_none_or(|named| named.id == snapshot.short_id)
         };
         let snapshot = repository
             .list()?
@@ -247,5 +316,54 @@ impl Source {
             .rfind(is_meant)
             .ok_or_else(|| format!("{} lacks its backup", repository.location))?;
         repository.read(&snapshot.short_id, Stdio::null()).map(|_| snapshot.title())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each backup is given as its cluster, its lineage and its time, which is also its ID.
+    fn backups(all: &[(&str, u64, u64)]) -> Vec<Snapshot> {
+        let snapshot = |&(cluster, lineage, at): &(&str, u64, u64)| Snapshot {
+            short_id: format!("{at:04}"),
+            time: String::new(),
+            hostname: cluster.to_owned(),
+            tags: vec![format!("{ORDER_TAG}{at}"), format!("{LINEAGE_TAG}{lineage}")],
+        };
+        all.iter().map(snapshot).collect()
+    }
+
+    /// The ID of the backup, whether volumes get their latest ones, and whether git waits.
+    fn chosen(all: &[Snapshot], id: Option<&str>) -> Result<(String, bool, bool), String> {
+        choose(all, id)
+            .map(|(backup, options)| (backup.short_id.clone(), options.is_latest, options.is_earlier))
+    }
+
+    #[test]
+    fn the_latest_backup_is_chosen_across_upgrades_and_recoveries() {
+        let all = backups(&[("a", UNTAGGED, 20), ("a", 10, 30), ("a", 40, 50)]);
+
+        assert_eq!(chosen(&all, None), Ok(("0050".into(), true, false)));
+        assert_eq!(chosen(&all, Some("0050")), Ok(("0050".into(), false, false)));
+        assert_eq!(chosen(&all, Some("0030")), Ok(("0030".into(), false, true)));
+    }
+
+    #[test]
+    fn a_copy_that_began_before_the_last_backup_of_the_original_is_another_cluster() {
+        let all = backups(&[("a", 10, 30), ("a", 10, 45), ("a", 40, 50)]);
+
+        assert!(chosen(&all, None).is_err_and(|why| why.contains("0050") && why.contains("0045")));
+    }
+
+    #[test]
+    fn of_two_clusters_that_ran_side_by_side_none_is_chosen_without_its_id() {
+        for other in ["a", "b"] {
+            let all = backups(&[("a", 10, 30), (other, 40, 50), ("a", 10, 60), (other, 40, 70)]);
+
+            assert!(chosen(&all, None).is_err_and(|why| why.contains("0070") && why.contains("0060")));
+            assert_eq!(chosen(&all, Some("0060")), Ok(("0060".into(), true, false)));
+            assert_eq!(chosen(&all, Some("0030")), Ok(("0030".into(), false, true)));
+        }
     }
 }

@@ -4,10 +4,12 @@ mod compose;
 mod content;
 mod describe;
 mod folders;
+mod left_data;
 mod network;
 mod plan;
 mod preview;
 mod rights;
+mod start_check;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,6 +33,7 @@ use tonic::{Request, Response, Status};
 use crate::Context;
 
 pub(super) use self::plan::plan_updates;
+pub(crate) use self::start_check::Planned;
 
 /// The shortest time between two snapshots of a watched stack.
 const MERGE: Duration = Duration::from_millis(100);
@@ -184,6 +187,7 @@ async fn change(
             let why = format!("stack {name} was changed by somebody else meanwhile; look at the new plan");
             return Err(Status::aborted(why));
         }
+        left_data::check(context, caller, &plan).await?;
         let _allocating = allocating.lock().await;
         if !plan.refresh(context)? {
             continue;

@@ -1,6 +1,7 @@
 //! The Backups service. `crate::protection` does the work.
 
 mod destination;
+pub mod origins;
 mod password;
 pub mod plan;
 mod policy;
@@ -18,7 +19,7 @@ use tonic::{Request, Response, Status};
 use crate::Context;
 use crate::protection::catalog::Catalog;
 use crate::protection::schedule::Extent;
-use crate::protection::{cluster, node, refused, together};
+use crate::protection::{check_not_rehearsal, checks, cluster, node, refused, together};
 
 #[tonic::async_trait]
 impl Backups for Context {
@@ -33,6 +34,7 @@ impl Backups for Context {
         &self,
         request: Request<v1::SetBackupPolicyRequest>,
     ) -> Reply<v1::SetBackupPolicyResponse> {
+        check_not_rehearsal(&self.store.state())?;
         let warnings = policy::set(self, &self.caller(&request)?, request.into_inner()).await?;
         Ok(Response::new(v1::SetBackupPolicyResponse { warnings }))
     }
@@ -46,6 +48,7 @@ impl Backups for Context {
     async fn back_up(&self, request: Request<v1::BackUpRequest>) -> Reply<v1::BackUpResponse> {
         let caller = self.caller(&request)?;
         let request = request.into_inner();
+        check_not_rehearsal(&self.store.state())?;
         let is_of_cluster = request == v1::BackUpRequest::default();
         let object =
             if is_of_cluster { "cluster".to_owned() } else { format!("{}{}", request.stack, request.volume) };
@@ -62,7 +65,12 @@ impl Backups for Context {
         } else {
             Vec::from_iter(protection::unprotected(&state, Some(&request.stack)))
         };
-        let warnings = left_out.into_iter().map(|title| format!("{title} has no backups")).collect();
+        let mut warnings: Vec<String> =
+            left_out.into_iter().map(|title| format!("{title} has no backups")).collect();
+        if is_of_cluster {
+            checks::list_now(self).await;
+            warnings.extend(policy::problems(&self.store.state()));
+        }
         Ok(Response::new(v1::BackUpResponse { backups, warnings }))
     }
 
@@ -88,6 +96,7 @@ impl Backups for Context {
         &self,
         request: Request<v1::StartBackupsOverRequest>,
     ) -> Reply<v1::StartBackupsOverResponse> {
+        check_not_rehearsal(&self.store.state())?;
         destination::start_over(self, &self.caller(&request)?, &request.get_ref().destination).await?;
         Ok(Response::new(v1::StartBackupsOverResponse {}))
     }
@@ -108,6 +117,7 @@ impl Backups for Context {
         request: Request<v1::VerifyStateBackupsRequest>,
     ) -> Reply<v1::VerifyBackupsResponse> {
         self.caller(&request)?;
+        checks::list_now(self).await;
         state::verify(self).await?;
         Ok(Response::new(v1::VerifyBackupsResponse {}))
     }
@@ -116,6 +126,7 @@ impl Backups for Context {
         &self,
         request: Request<v1::ChangeBackupPasswordRequest>,
     ) -> Reply<v1::ChangeBackupPasswordResponse> {
+        check_not_rehearsal(&self.store.state())?;
         Ok(Response::new(
             Box::pin(password::change(self, &self.caller(&request)?, request.into_inner())).await?,
         ))

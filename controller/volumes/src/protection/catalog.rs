@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::mount::backup::{Backup, check_repository};
 use container_spec::mount::is_volume_name;
+use container_spec::mount::lineage::Relation;
 use controller_api::error::ApiError;
 use controller_core::object::protection::BackupPlace;
 use controller_core::volume::protection::{self, places, repositories};
-use controller_core::{Node, State};
+use controller_core::{Node, State, Volume, recovery};
 use futures::future::join_all;
 use proto::v1;
 
@@ -59,10 +60,36 @@ async fn list(
 ) -> Result<Vec<v1::Snapshot>, ApiError> {
     let repository = node::repository(context, state, access.repository.clone(), &access.secret);
     let mut backups = node::open(context, node, repository, false).await?.backups;
-    for backup in backups.iter_mut().filter(|backup| backup.order_ms == 0) {
-        backup.order_ms = backup.created_at_ms;
-    }
+    mark(state, &mut backups);
     Ok(backups)
+}
+
+/// Completes what a node has listed: the order of old backups, and which are another cluster's.
+pub(crate) fn mark(state: &State, backups: &mut [v1::Snapshot]) {
+    let lineage = recovery::lineage(state);
+    for backup in backups {
+        if backup.order_ms == 0 {
+            backup.order_ms = backup.created_at_ms;
+        }
+        backup.is_of_other_cluster = lineage.relation(backup.lineage, backup.order_ms) == Relation::Foreign;
+    }
+}
+
+/// Those of `all` that a restore may choose by itself. Another cluster's count only if that had ended when this one was
+/// created, as when somebody starts anew with the old bucket.
+fn choosable(state: &State, all: &[v1::Snapshot], last_id: Option<&str>) -> Vec<v1::Snapshot> {
+    let created_at = state.cluster().map_or(0, |cluster| cluster.created_at.0);
+    let concurrent: BTreeSet<u64> = all
+        .iter()
+        .filter(|backup| backup.is_of_other_cluster && backup.order_ms > created_at)
+        .map(|backup| backup.lineage)
+        .collect();
+
+    let mut backups = all.to_vec();
+    backups.retain(|backup| {
+        !backup.is_of_other_cluster || !concurrent.contains(&backup.lineage) || last_id == Some(&backup.name)
+    });
+    backups
 }
 
 /// Lists a remembered place with the first secret that opens it.
@@ -291,12 +318,41 @@ impl Catalog {
         }
 
         let volume = if self.is_foreign { None } else { state.volume(&origin.volume) };
-        choose::candidates(self.backups.clone(), volume.map(AsRef::as_ref), id, until_ms).map_err(|why| {
+        let mut backups = self.backups.clone();
+        if id.is_empty() && !self.is_foreign && (volume.is_some() || origin.repository.is_empty()) {
+            let last = volume.and_then(|volume| volume.backups.last.as_ref());
+            backups = choosable(state, &backups, last.map(|last| last.id.as_str()));
+        }
+        if backups.is_empty()
+            && let Some(newest) = self.backups.last()
+        {
+            return Err(refused(format!(
+                "{} has only backups of another cluster; to take its latest: ctl backup restore {}@{}",
+                self.title, origin.volume, newest.name
+            )));
+        }
+
+        choose::candidates(backups, volume.map(AsRef::as_ref), id, until_ms).map_err(|why| {
             if self.backups.is_empty() && !self.warnings.is_empty() {
                 return refused(self.warnings.join("; "));
             }
             refused(format!("{} {why}", self.title))
         })
+    }
+
+    /// Whether a volume is newer than the backups that a restore of its stack takes: it has none of its own until
+    /// `until_ms`, or at all if that is 0, and none is missing either.
+    pub(crate) fn is_newer(&self, volume: &Volume, until_ms: u64) -> bool {
+        if !self.warnings.is_empty() || self.vanished.is_some() {
+            return false;
+        }
+
+        let mut own = self.backups.iter().filter(|backup| !backup.is_of_other_cluster);
+        if until_ms == 0 {
+            return volume.backups.last.is_none() && own.next().is_none();
+        }
+        (volume.backups.last.is_none() || !self.backups.is_empty())
+            && own.all(|backup| backup.created_at_ms > until_ms)
     }
 
     /// A warning if no backup was made since another volume's data took this one's place. The cluster cannot tell whether that

@@ -79,7 +79,7 @@ pub(crate) fn passed_over(volume: &str, candidates: &[Snapshot], chosen: &Snapsh
 /// A warning if the newest backup under a volume's name is of an earlier volume.
 pub(crate) fn newer_of_other_data(volume: &str, all: &[Snapshot], candidates: &[Snapshot]) -> Option<String> {
     let own = candidates.last()?;
-    let others = all.iter().filter(|backup| backup.volume_id != own.volume_id);
+    let others = all.iter().filter(|backup| backup.volume_id != own.volume_id && !backup.is_of_other_cluster);
     let newer = others.filter(|backup| backup.created_at_ms > own.created_at_ms);
     let newest = newer.max_by_key(|backup| backup.created_at_ms)?;
     Some(format!(

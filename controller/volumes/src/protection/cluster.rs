@@ -11,11 +11,11 @@ use controller_core::image::registry::copies::ready_holders;
 use controller_core::object::protection::{BackupPolicy, ClusterBackup, Retry};
 use controller_core::volume::cluster::{self, owner};
 use controller_core::volume::protection;
-use controller_core::{Command, NodeId, State, apply, generation};
+use controller_core::{Command, NodeId, State, apply, generation, recovery};
 use proto::v1;
 
 use super::schedule::{self, Extent};
-use super::{IMAGES_REPOSITORY, STATE_REPOSITORY, known, node, refused, together};
+use super::{IMAGES_REPOSITORY, STATE_REPOSITORY, interim, known, node, refused, together};
 use crate::Context;
 
 const PIECE: usize = 1 << 20;
@@ -40,7 +40,7 @@ pub(super) async fn back_up_if_due(context: &Context) {
 
     let due = schedule::due_now(policy, state.protection().last_backup.as_ref(), clock());
     if let Some(extent) = due
-        && is_settled(&state)
+        && !recovery::is_held(&state)
         && let Err(error) = Box::pin(back_up(context, extent)).await
     {
         tracing::warn!(%error, "the backup of the cluster failed");
@@ -101,6 +101,7 @@ pub(crate) async fn back_up(context: &Context, extent: Extent) -> Result<Vec<v1:
     made.to = to;
     made.retry = Some(Retry { tried_at: began, volumes: volumes.failed, lacks_state: false });
     if !is_no_further {
+        made.state_checksum = interim::checksum(&state);
         Box::pin(save_images_and_state(context, &state, &mut made, volumes.errors)).await;
     }
     if !state.records(generation::LASTING_RECORDS) {
@@ -108,6 +109,9 @@ pub(crate) async fn back_up(context: &Context, extent: Extent) -> Result<Vec<v1:
     }
 
     let error = made.error.clone();
+    if error.is_empty() {
+        *context.state_backup_error.lock() = None;
+    }
     super::record(context, ProtectionChange::BackedUp(made)).await?;
     if !error.is_empty() {
         return Err(refused(format!("the backup is incomplete: {error}")));
@@ -148,7 +152,7 @@ async fn save_images_and_state(
     mut errors: Vec<String>,
 ) {
     let mut lacking = Vec::new();
-    let archives = save_images(context, state, !errors.is_empty(), &mut lacking).await;
+    let archives = save_images(context, state, &BTreeSet::new(), !errors.is_empty(), &mut lacking).await;
 
     made.images.clear();
     if !lacking.is_empty()
@@ -163,8 +167,9 @@ async fn save_images_and_state(
     made.error = errors.join("; ").chars().take(MAX_ERROR_CHARS).collect();
     let retry = made.retry.take().unwrap_or_default();
 
-    if let Err(error) = save_state(context, state.clone(), made).await {
+    if let Err(error) = save_state(context, state.clone(), made, false).await {
         made.error = format!("state: {error}");
+        made.state_checksum = 0;
         made.retry = Some(Retry { lacks_state: true, ..retry });
         return;
     }
@@ -211,15 +216,26 @@ async fn archive(
     Ok(made.into_inner().name)
 }
 
-/// One archive for each node that is needed, with its ID. One image must not keep the others from their backup.
-async fn save_images(
+/// The built and pushed images that a backup of this State has.
+pub(super) fn image_names(state: &State) -> BTreeSet<String> {
+    let pushed = state.registry().manifests().map(|(name, digest, _)| format!("{name}@{digest}"));
+    distribution::cluster_images(state).references.into_iter().chain(pushed).collect()
+}
+
+/// Saves the images that are not `saved` yet, and returns one archive for each node that was needed, with its ID. One image
+/// must not keep the others from their backup.
+pub(super) async fn save_images(
     context: &Context,
     state: &State,
-    lacks_volumes: bool,
+    saved: &BTreeSet<String>,
+    is_incomplete: bool,
     errors: &mut Vec<String>,
 ) -> Vec<(NodeId, String)> {
     let mut requests: BTreeMap<NodeId, v1::BackUpImagesRequest> = BTreeMap::new();
     for image in distribution::cluster_images(state).references {
+        if saved.contains(&image) {
+            continue;
+        }
         match node::with_image(context, state, &image).await {
             Ok(Some(node)) => requests.entry(node).or_default().distributed.push(image),
             // Without a user it is of an earlier revision, and nothing would bring it back.
@@ -233,6 +249,9 @@ async fn save_images(
         }
     }
     for (name, digest, manifest) in state.registry().manifests() {
+        if saved.contains(&format!("{name}@{digest}")) {
+            continue;
+        }
         match ready_holders(state, manifest).min_by_key(|node| (node.joined_at, node.id)) {
             Some(holder) => requests.entry(holder.id).or_default().pushed.push(format!("{name}@{digest}")),
             None => errors.push(format!("no node that is up has {name}@{digest}")),
@@ -241,7 +260,7 @@ async fn save_images(
 
     let mut archives = Vec::new();
     for (node, request) in requests {
-        match archive(context, state, &node, request, lacks_volumes || !errors.is_empty()).await {
+        match archive(context, state, &node, request, is_incomplete || !errors.is_empty()).await {
             Ok(id) => archives.push((node, id)),
             Err(error) => errors.push(error.to_string()),
         }
@@ -262,6 +281,7 @@ pub(crate) async fn save_state(
     context: &Context,
     mut state: State,
     made: &ClusterBackup,
+    is_interim: bool,
 ) -> Result<(), ApiError> {
     apply(
         &mut state,
@@ -287,6 +307,7 @@ pub(crate) async fn save_state(
     let node = node::any(&state)?;
     let mut settings = repository(context, &state, STATE_REPOSITORY, &node.id)?;
     settings.is_incomplete = !made.error.is_empty();
+    settings.is_interim = is_interim;
     let mut requests = vec![v1::BackUpStateRequest {
         repository: Some(settings),
         cluster_id: context.ca.cluster_id().to_owned(),

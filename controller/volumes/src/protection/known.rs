@@ -6,10 +6,10 @@ use container_spec::mount::backup::Backup;
 use controller_api::convert;
 use controller_api::error::ApiError;
 use controller_ca::Ca;
-use controller_core::command::protection::{ProtectionChange, RepositoryReport};
+use controller_core::command::protection::{ProtectionChange, Reading, RepositoryReport};
 use controller_core::object::protection::BackupPlace;
 use controller_core::volume::protection::{self, places, repositories};
-use controller_core::{NodeId, State, clocks};
+use controller_core::{NodeId, State, clocks, generation, recovery};
 use proto::v1;
 
 use crate::Context;
@@ -36,8 +36,15 @@ pub(crate) fn add_to(settings: &mut v1::AssignedBackup, state: &State, node: &No
     }
 
     settings.every_ms = milliseconds(backup.every);
+    settings.lineage = Some(recovery::lineage(state).into());
+    settings.is_read_only = recovery::is_rehearsal(state);
+
+    let is_held = recovery::is_held(state);
+    if is_held {
+        settings.interval_ms = 0;
+    }
     // Backups get their times from both clocks, and one of them is wrong.
-    if state.node(node).is_some_and(|node| clocks::disagrees(node)) {
+    if is_held || state.node(node).is_some_and(|node| clocks::disagrees(node)) {
         settings.keep_last = 0;
         settings.keep_hours = 0;
     }
@@ -99,10 +106,19 @@ pub(crate) async fn record(
     }
 
     for report in reports {
-        let v1::RepositoryReport { repository, id, is_created, volume, mut deleted, emptied_volume_id } =
-            report;
+        let reading = match report.reading() {
+            _ if !context.store.state().records(generation::RECOVERY) => None,
+            v1::repository_report::Reading::None => None,
+            v1::repository_report::Reading::PartIntact => Some(Reading::PartIntact),
+            v1::repository_report::Reading::Intact => Some(Reading::Intact),
+            v1::repository_report::Reading::Damaged => Some(Reading::Damaged),
+        };
+        let v1::RepositoryReport {
+            repository, id, is_created, volume, mut deleted, emptied_volume_id, ..
+        } = report;
         deleted.truncate(MAX_DELETED);
-        let report = RepositoryReport { repository, id, is_created, volume, deleted, emptied_volume_id };
+        let report =
+            RepositoryReport { repository, id, is_created, volume, deleted, emptied_volume_id, reading };
         super::record(context, ProtectionChange::Repository { node, report }).await?;
     }
     Ok(())

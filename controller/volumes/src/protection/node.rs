@@ -1,9 +1,12 @@
 //! Calls to the nodes that run restic.
 
+use std::collections::BTreeSet;
+
 use controller_api::error::ApiError;
 use controller_ca::node_client::Destination;
 use controller_core::image::distribution;
-use controller_core::{Node, NodeId, State, generation};
+use controller_core::volume::protection;
+use controller_core::{Node, NodeId, State, generation, recovery};
 use proto::v1;
 use proto::v1::images_client::ImagesClient;
 use proto::v1::node_backups_client::NodeBackupsClient;
@@ -38,7 +41,11 @@ pub(crate) fn failed(node: &Node) -> impl Fn(Status) -> ApiError {
 
 /// For work that any node can do. It stays the same one, whose cache is warm.
 pub(crate) fn any(state: &State) -> Result<&Node, ApiError> {
-    let nodes = distribution::holders_first(state);
+    let mut nodes = distribution::holders_first(state);
+    // A restored State has them as ready, but they may be lost.
+    let unheard: BTreeSet<NodeId> = protection::awaited(state).map(|node| node.id).collect();
+    nodes.retain(|node| !unheard.contains(&node.id));
+
     let first = nodes.iter().find(|node| check(node).is_ok()).or(nodes.first());
     first.copied().map(AsRef::as_ref).ok_or_else(|| refused("no node is up"))
 }
@@ -78,6 +85,8 @@ pub(crate) fn repository(
         repository: location,
         secret: super::secret(&context.ca, state, secret),
         secret_name: secret.to_owned(),
+        is_read_only: recovery::is_rehearsal(state),
+        lineage: Some(recovery::lineage(state).into()),
         ..v1::AssignedBackup::default()
     }
 }

@@ -1,38 +1,141 @@
-//! After `controller restore` from the cluster's destination: brings images and volumes back as new hosts join.
+//! Brings images and volumes back, after a recovery from the cluster's destination or the replacement of a host.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use controller_api::error::ApiError;
 use controller_base::clock::clock;
 use controller_core::command::protection::ProtectionChange;
+use controller_core::command::recovery::RecoveryChange;
+use controller_core::image::distribution;
 use controller_core::image::registry::copies::ready_holders;
+use controller_core::lost_hosts::volumes::{self, Source};
+use controller_core::object::recovery::FormerNode;
 use controller_core::volume::protection;
+use controller_core::{NodeId, State, Timestamp, generation, lost_hosts, recovery, try_apply};
 use proto::v1;
 use tokio::time::{Instant, sleep};
 
-use super::{IMAGES_REPOSITORY, catalog, cluster, node, record, restore};
+use super::catalog::Catalog;
+use super::{IMAGES_REPOSITORY, cluster, node, record, refused, restore};
 use crate::Context;
 
+const STEP_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(30);
+/// A new leader looks for the images of the hosts that were given up within this time.
+const REPLACEMENT_PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// For a node to tell the registry of the images that it has restored.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Runs for as long as it is polled. A restore that takes long, or fails, holds up no other step.
+pub(super) async fn run(context: &Context) {
+    let decide = async {
+        loop {
+            take_steps(context).await;
+            sleep(STEP_INTERVAL).await;
+        }
+    };
+    let fetch = async {
+        loop {
+            Box::pin(restore_all(context)).await;
+            sleep(super::INTERVAL).await;
+        }
+    };
+    tokio::join!(decide, fetch, replace_lost_images(context));
+}
+
+/// Few nodes hold each image, so hosts that are replaced may have had all its copies.
+async fn replace_lost_images(context: &Context) {
+    let mut checked = BTreeSet::new();
+    loop {
+        sleep(super::INTERVAL).await;
+        let state = context.store.state();
+        let is_recent = |former: &&FormerNode| clock().since(former.at) < REPLACEMENT_PERIOD;
+        let given_up = state.protection().replacements.nodes.iter().filter(|(_, former)| is_recent(former));
+        let given_up: BTreeSet<NodeId> = given_up.map(|(id, _)| *id).collect();
+        if given_up.is_subset(&checked) || recovery::full(&state).is_some_and(|full| !full.is_complete) {
+            continue;
+        }
+
+        match Box::pin(restore_images_if_lost(context, &state)).await {
+            Ok(()) => checked = given_up,
+            Err(error) => {
+                tracing::warn!(%error, "cannot restore the images of lost hosts yet");
+                wait_for_retry(context, &state).await;
+            }
+        }
+    }
+}
+
+async fn restore_images_if_lost(context: &Context, state: &State) -> Result<(), ApiError> {
+    let last = state.protection().last_backup.as_ref().filter(|_| state.protection().policy.is_some());
+    let Some(archives) = last.map(|last| &last.images).filter(|archives| !archives.is_empty()) else {
+        return Ok(());
+    };
+
+    let mut is_lost =
+        state.registry().manifests().any(|(.., manifest)| ready_holders(state, manifest).next().is_none());
+    for image in distribution::cluster_images(state).references {
+        is_lost = is_lost || node::with_image(context, state, &image).await?.is_none();
+    }
+    if is_lost { fetch_images(context, state, archives).await } else { Ok(()) }
+}
+
+async fn fetch_images(context: &Context, state: &State, archives: &[String]) -> Result<(), ApiError> {
+    let node = node::any(state)?;
+    let repository =
+        node::repository(context, state, cluster::policy(state)?.backup.repository(IMAGES_REPOSITORY), "");
+    for backup in archives {
+        let request =
+            v1::RestoreImagesRequest { repository: Some(repository.clone()), backup: backup.clone() };
+        node::client(context, node)?.restore_images(request).await.map_err(node::failed(node))?;
+    }
+    Ok(())
+}
+
+async fn take_steps(context: &Context) {
+    while let Some(change) = lost_hosts::next(&context.store.state(), clock()) {
+        let command = recovery::command(change, clock());
+        if !try_apply(&mut context.store.state(), &command).is_ok_and(|events| !events.is_empty()) {
+            return;
+        }
+        if let Err(error) = context.store.propose_checked(command).await {
+            return tracing::info!(%error, "the recovery cannot go on yet");
+        }
+    }
+}
+
 /// Restores all that has a node to go to.
-pub(super) async fn step(context: &Context) {
+async fn restore_all(context: &Context) {
     let state = context.store.state();
-    let can_work = protection::is_recovering(&state) && node::any(&state).is_ok();
-    let Some(recovery) = state.protection().recovery.as_ref().filter(|_| can_work) else { return };
-    let mut failure = images(context, &recovery.images).await.err().map(|error| format!("images: {error}"));
-    for (name, id) in &recovery.volumes {
+    let archives = state.protection().recovery.as_ref().map_or(&[][..], |recovery| &recovery.images);
+    if archives.is_empty() && volumes::waiting(&state).next().is_none() || node::any(&state).is_err() {
+        return;
+    }
+
+    let mut failure = images(context, archives).await.err().map(|error| format!("images: {error}"));
+    for (name, id) in volumes::waiting(&state) {
         if let Err(error) = volume(context, name, id).await {
             failure.get_or_insert(format!("volume {name}: {error}; to do without it: ctl volume rm {name}"));
         }
     }
+
     let recorded =
         record(context, ProtectionChange::RecoveryFailed(failure.clone().unwrap_or_default())).await;
     if let Some(error) = failure.or(recorded.err().map(|error| error.to_string())) {
         tracing::warn!(error, "cannot restore all of the cluster yet");
-        sleep(RETRY).await;
+        wait_for_retry(context, &state).await;
+    }
+}
+
+/// A host that joins, or a volume that is given up, is a reason to try again at once.
+async fn wait_for_retry(context: &Context, tried: &State) {
+    let outline = |state: &State| {
+        (state.nodes().filter(|node| node.is_ready()).count(), volumes::waiting(state).count())
+    };
+    let began = Instant::now();
+    while began.elapsed() < RETRY && outline(&context.store.state()) == outline(tried) {
+        sleep(super::INTERVAL).await;
     }
 }
 
@@ -40,15 +143,8 @@ async fn images(context: &Context, archives: &[String]) -> Result<(), ApiError> 
     if archives.is_empty() {
         return Ok(());
     }
-    let state = context.store.state();
-    let node = node::any(&state)?;
-    let repository =
-        node::repository(context, &state, cluster::policy(&state)?.backup.repository(IMAGES_REPOSITORY), "");
-    for backup in archives {
-        let request =
-            v1::RestoreImagesRequest { repository: Some(repository.clone()), backup: backup.clone() };
-        node::client(context, node)?.restore_images(request).await.map_err(node::failed(node))?;
-    }
+    fetch_images(context, &context.store.state(), archives).await?;
+
     let can_be_pulled = || {
         let state = context.store.state();
         state.registry().manifests().all(|(.., manifest)| ready_holders(&state, manifest).next().is_some())
@@ -62,18 +158,41 @@ async fn images(context: &Context, archives: &[String]) -> Result<(), ApiError> 
 
 async fn volume(context: &Context, name: &str, id: &str) -> Result<(), ApiError> {
     let state = context.store.state();
-    let Some(node) = protection::recovery_node(&state, name, clock()) else { return Ok(()) };
+    let (Some(volume), Source::Backup(node)) = (state.volume(name), volumes::source(&state, name, clock()))
+    else {
+        return Ok(());
+    };
+    if !protection::awaits_restore(&state, name) {
+        return Ok(());
+    }
+
     let wanted = v1::VolumeOrigin {
         volume: name.to_owned(),
         snapshot: id.to_owned(),
         is_backup: true,
         ..v1::VolumeOrigin::default()
     };
-    let origin = catalog::resolve(context, &state, node, &wanted).await?;
-    let staged = restore::stage(context, &state, node, origin).await?;
-    // An old host may have joined meanwhile, with newer data.
-    if protection::awaits_restore(&context.store.state(), name) {
-        context.store.propose_checked(restore::command(vec![staged])).await?;
+    let catalog = Catalog::read(context, &state, node, &wanted).await?;
+    let backup = catalog.candidates(&state, &wanted, 0)?.pop().unwrap_or_default();
+    if id.is_empty() && backup.volume_id != volume.id {
+        return Err(refused(format!(
+            "it has no backup of its own; an earlier volume of that name has: ctl backup restore {name}@{}",
+            backup.name
+        )));
     }
+    let replacement = restore::stage(context, &state, node, catalog.origin(name, &backup)).await?;
+
+    // An old host may have returned meanwhile, with newer data.
+    let state = context.store.state();
+    if !protection::awaits_restore(&state, name) {
+        return Ok(());
+    }
+    let command = if state.records(generation::RECOVERY) {
+        let backup_at = Timestamp(backup.created_at_ms);
+        recovery::command(RecoveryChange::RestoreVolume { replacement, backup_at }, clock())
+    } else {
+        restore::command(vec![replacement])
+    };
+    context.store.propose_checked(command).await?;
     Ok(())
 }

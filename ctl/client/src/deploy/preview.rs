@@ -26,6 +26,8 @@ use crate::view::stack::local_name;
 pub struct PreviewOptions {
     /// The stack whose volumes its new ones are cloned from; empty: none.
     pub data_from: String,
+    /// They are restored from its newest backups until this time instead; zero: from the latest.
+    pub backup_until_ms: Option<u64>,
     /// Its hosts are one label below this domain; empty: below those of the file.
     pub domain: String,
     /// It expires this long after the deploy; zero: the cluster's default.
@@ -63,6 +65,8 @@ pub(super) fn rewrite(stack: &mut Translated, preview: &Preview, options: &Previ
     let request = PreviewRequest {
         of: preview.of.clone(),
         data_from: options.data_from.clone(),
+        from_backup: options.backup_until_ms.is_some(),
+        backup_at_ms: options.backup_until_ms.unwrap_or_default(),
         ttl_seconds: options.ttl.as_secs(),
         max_previews: options.max_previews,
     };

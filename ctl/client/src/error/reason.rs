@@ -33,7 +33,7 @@ impl Reason {
         let text = |key: &str| status.metadata().get(key).and_then(|value| value.to_str().ok());
         let Some(name) = text("roadstead-reason") else { return Self::of_release_9839070(status) };
         match ErrorReason::from_str_name(name)? {
-            ErrorReason::Unspecified | ErrorReason::NodeNotGranted => None,
+            ErrorReason::Unspecified | ErrorReason::NodeNotGranted | ErrorReason::NodeIsClone => None,
             ErrorReason::ImageNotPresent => Some(Self::ImageNotPresent),
             ErrorReason::PathNotFound => Some(Self::PathNotFound),
             ErrorReason::PortOfService => {

@@ -154,7 +154,9 @@ const EXAMPLES: &[Examples] = &[
         &["backup ls", "backup verify"],
         "# List a stack's backups, and check that all their data can be read
          ctl backup ls --stack shop
-         ctl backup verify --stack shop",
+         ctl backup verify --stack shop
+         # Check each week that the stack starts from its latest backup
+         ctl backup verify --start shop --every 7d",
     ),
     of(
         &["backup restore"],

@@ -9,9 +9,10 @@ use proto::v1::{
 };
 use serde_json::json;
 
-use super::{client, create};
+use super::{client, create, start};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
+use crate::output::rows::backup::start::StartCheckRow;
 use crate::output::{self, time};
 
 /// More than the controllers take, so that they refuse a larger file.
@@ -88,14 +89,24 @@ pub(super) async fn status(global: &Global) -> Result<(), CommandError> {
             "keep": policy.keep,
         })
     });
+    let checks = Vec::from_iter(start::list(global, "").await?.iter().map(StartCheckRow::from));
     let value = json!({
+        "start_checks": checks,
         "policy": policy,
         "last_backup_at": moment(status.last_at_ms),
         "next_backup_at": moment(status.next_at_ms),
         "error": status.error,
         "unprotected": status.unprotected,
+        "outdated": status.outdated,
+        "problems": status.problems,
+        "is_held": status.is_held,
     });
-    output::result_lines(global.output, &status_lines(&status), &value);
+
+    let mut lines = status_lines(&status);
+    for summary in checks.iter().filter_map(StartCheckRow::summary) {
+        lines.push(format!("start check:  {summary}"));
+    }
+    output::result_lines(global.output, &lines, &value);
     Ok(())
 }
 
@@ -118,13 +129,23 @@ fn status_lines(status: &GetBackupPolicyResponse) -> Vec<String> {
         lines.push(format!("every:        {every}"));
         lines.push(format!("keep:         {keep}"));
         lines.push(format!("last backup:  {last}"));
-        lines.push(format!("next backup:  {}", time::rfc3339(status.next_at_ms)));
+        if status.is_held {
+            lines.push("next backup:  none during a recovery or a rehearsal; see `ctl status`".to_owned());
+        } else {
+            lines.push(format!("next backup:  {}", time::rfc3339(status.next_at_ms)));
+        }
     } else {
         lines.push(format!("the cluster is not backed up:  {}", super::ENABLE));
     }
 
     if !status.error.is_empty() {
         lines.push(format!("incomplete:   {}", status.error));
+    }
+    for problem in &status.problems {
+        lines.push(format!("problem:      {problem}"));
+    }
+    for title in &status.outdated {
+        lines.push(format!("unsaved:      {title}"));
     }
     for title in &status.unprotected {
         lines.push(format!("no backups:   {title}"));

@@ -13,7 +13,7 @@ use crate::output::rows::user;
 // Without any of these, a command is about the whole cluster.
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
-pub struct Selection {
+pub(super) struct Selection {
     /// Only the volumes of this stack, instead of the whole cluster
     #[arg(long, value_name = "STACK", value_parser = NonEmptyStringValueParser::new())]
     stack: Option<String>,

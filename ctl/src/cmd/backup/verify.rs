@@ -1,9 +1,10 @@
 //! `ctl backup verify`.
 
+use clap::builder::NonEmptyStringValueParser;
 use proto::v1::{ClusterVolume, VerifyBackupsRequest, VerifyStateBackupsRequest};
 
-use super::list;
 use super::selection::{Selection, check_backed_up};
+use super::{list, start};
 use crate::cmd::volume::cluster;
 use crate::cmd::volume::restore::Place;
 use crate::error::{CommandError, Kind};
@@ -11,7 +12,30 @@ use crate::global::Global;
 use crate::output;
 use crate::output::rows::backup::{STATE, Scope, VerifiedRow, is_backed_up};
 
-pub(super) async fn run(global: &Global, selection: Selection) -> Result<(), CommandError> {
+/// Check that all data of the backups is intact, or that a stack starts from it
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    selection: Selection,
+    /// Instead, restore this stack's latest backup into a preview, wait until its services are healthy, and remove it
+    #[arg(long, value_name = "STACK", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["stack", "volume", "state_only"])]
+    start: Option<String>,
+    /// Have the cluster do that at this interval, such as 7d; `off` ends it
+    #[arg(long, value_name = "DURATION|off", requires = "start", value_parser = start::interval)]
+    #[arg(conflicts_with_all = ["stack", "volume", "state_only"])]
+    every: Option<u64>,
+}
+
+pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError> {
+    match (&args.start, args.every) {
+        (Some(stack), Some(seconds)) => start::schedule(global, stack, seconds).await,
+        (Some(stack), None) => start::run(global, stack).await,
+        (None, _) => read_all(global, args.selection).await,
+    }
+}
+
+async fn read_all(global: &Global, selection: Selection) -> Result<(), CommandError> {
     let scope = selection.scope();
     let volumes = selection.volumes(global).await?;
     let status = super::policy(global).await?;

@@ -1,7 +1,7 @@
 //! `ctl cluster init`, `join` and `leave`: the agent of this host enters or leaves a cluster, and on a manager runs the
 //! controller.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use proto::v1::local_cluster_client::LocalClusterClient;
@@ -9,6 +9,7 @@ use proto::v1::{
     InitClusterRequest, InitClusterResponse, JoinClusterRequest, LeaveClusterRequest, NodeOptions,
 };
 
+use super::restore;
 use crate::cmd;
 use crate::context::{self, Config, Context};
 use crate::error::CommandError;
@@ -49,9 +50,14 @@ pub struct Init {
     /// manager
     #[arg(long)]
     force_new_cluster: bool,
+    /// With --force-new-cluster: file with the unlock key, if the cluster has autolock
+    #[arg(long, value_name = "FILE", requires = "force_new_cluster")]
+    unlock_key_file: Option<PathBuf>,
     /// Private network within which traffic between nodes is not encrypted, which is faster; may be repeated
     #[arg(long, value_name = "CIDR", value_delimiter = ',', conflicts_with = "force_new_cluster")]
     trusted_network: Vec<String>,
+    #[command(flatten)]
+    restore: restore::Options,
 }
 
 /// The options of `join`.
@@ -63,23 +69,32 @@ pub struct Join {
     /// Addresses of the cluster's controllers
     #[arg(required = true, value_name = "HOST:PORT")]
     controllers: Vec<String>,
+    /// Take the place of this lost node: its name, its labels, and its volumes from their copies or backups
+    #[arg(long, value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    replace: Option<String>,
     #[command(flatten)]
     addresses: Addresses,
 }
 
-async fn agent(global: &Global) -> Result<LocalClusterClient, CommandError> {
+pub(super) async fn agent(global: &Global) -> Result<LocalClusterClient, CommandError> {
     cmd::host(global).await.map(LocalClusterClient::new)
 }
 
-fn print_node(global: &Global, node_id: &str) {
+pub(super) fn print_node(global: &Global, node_id: &str) {
     match global.output {
         Format::Json => output::json(&serde_json::json!({ "node_id": node_id })),
         Format::Table => output::line(node_id),
     }
 }
 
-pub(super) async fn init(global: &Global, args: Init) -> Result<(), CommandError> {
+pub(super) async fn init(global: &Global, args: Init) -> Result<ExitCode, CommandError> {
+    if args.restore.restore.is_some() {
+        return Box::pin(restore::run(global, &args.restore, args.addresses.into())).await;
+    }
+
+    let unlock_key = args.unlock_key_file.as_deref().map(restore::read).transpose()?.unwrap_or_default();
     let request = InitClusterRequest {
+        unlock_key: String::from_utf8_lossy(&unlock_key).trim_start_matches('\u{feff}').trim().to_owned(),
         node: Some(args.addresses.into()),
         force_new_cluster: args.force_new_cluster,
         trusted_networks: args.trusted_network,
@@ -95,13 +110,13 @@ pub(super) async fn init(global: &Global, args: Init) -> Result<(), CommandError
     if let Err(error) = remember(global, &made) {
         output::note(&format!("warning: no context was saved for the cluster: {error}"));
     }
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }
 
-/// Makes the new cluster the current context. Over ssh, `ctl` on the manager finds it by itself.
-fn remember(global: &Global, made: &InitClusterResponse) -> Result<(), CommandError> {
+/// Makes the new cluster the current context, and returns its name. Over ssh, `ctl` on the manager finds it by itself.
+pub(super) fn remember(global: &Global, made: &InitClusterResponse) -> Result<Option<String>, CommandError> {
     if global.agent_socket.is_none() && Config::known()?.ssh(global.context.as_deref())?.is_some() {
-        return Ok(());
+        return Ok(None);
     }
     let bundle = Path::new(&made.admin_bundle);
     let local = Context {
@@ -119,19 +134,26 @@ fn remember(global: &Global, made: &InitClusterResponse) -> Result<(), CommandEr
     let numbered = (2..).map(|number: u32| format!("{CONTEXT}-{number}"));
     let name = std::iter::once(CONTEXT.to_owned()).chain(numbered).find(is_free).unwrap_or_default();
     config.contexts.insert(name.clone(), local);
-    config.current = name;
-    config.save(&path)
+    config.current.clone_from(&name);
+    config.save(&path)?;
+    Ok(Some(name))
 }
 
 pub(super) async fn join(global: &Global, args: Join) -> Result<ExitCode, CommandError> {
     let node = Some(args.addresses.into());
-    let request = JoinClusterRequest { node, controllers: args.controllers, token: args.token };
+    let replaces = args.replace.clone().unwrap_or_default();
+    let request = JoinClusterRequest { node, controllers: args.controllers, token: args.token, replaces };
     let joined = agent(global).await?.join_cluster(request).await?.into_inner();
     print_node(global, &joined.node_id);
     output::note(&format!(
         "this host joined the cluster as a {}",
         if joined.is_manager { "manager" } else { "worker" }
     ));
+    if let Some(name) = args.replace {
+        output::note(&format!(
+            "it replaces node {name}, whose volumes come back now; `ctl status` on a manager shows the progress"
+        ));
+    }
     Ok(cmd::status::report_join(&joined.findings))
 }
 

@@ -1,6 +1,7 @@
 //! `ctl node add`: checks a host over ssh, installs the agent, and joins it.
 
 mod plan;
+mod replace;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
 use self::plan::{Known, Plan};
+use self::replace::Replacement;
 use super::host::{self, Facts, SSH_LABEL, Script, packages};
 use crate::client::Control;
 use crate::cmd::service::spec;
@@ -40,6 +42,9 @@ pub struct Args {
     /// Name of the node (default: the host's hostname)
     #[arg(long, value_name = "NODE", value_parser = plan::name)]
     name: Option<String>,
+    /// Take the place of this lost node: its name, its labels, its role, and its volumes from their copies or backups
+    #[arg(long, value_name = "NODE", conflicts_with = "name", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    replace: Option<String>,
     /// Set a node label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = spec::label)]
     label: Vec<(String, String)>,
@@ -88,7 +93,12 @@ async fn token(control: &mut Control, ttl_seconds: u64) -> Result<String, Comman
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let before = nodes(&mut control).await?;
-    let plan = check(global, &args, &mut control, &before).await?;
+    let mut replacement = Replacement::plan(global, args.replace.as_deref()).await?;
+    let mut plan = check(global, &args, &mut control, &before, replacement.as_ref()).await?;
+    // The host still has the node's identity, so it was not lost.
+    replacement.take_if(|_| plan.node.is_some());
+    plan.steps.extend(replacement.iter().flat_map(Replacement::steps));
+
     if args.dry_run {
         plan.steps.iter().for_each(|step| output::line(&format!("would {step}")));
         return Ok(ExitCode::SUCCESS);
@@ -99,13 +109,24 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         _ => {
             // Whoever may not add nodes is refused before the host is touched.
             token(&mut control, 1).await?;
-            let attempt =
-                Attempt { global, args: &args, plan: &plan, before: &before, control, joining: Joining::No };
+            let attempt = Attempt {
+                global,
+                args: &args,
+                plan: &plan,
+                replacement: replacement.as_ref(),
+                before: &before,
+                control,
+                joining: Joining::No,
+            };
             Box::pin(attempt.run()).await?
         }
     };
     output::line(&name);
-    Ok(crate::cmd::status::report_join(&super::inspect::health(global, &name, true).await.findings))
+    let findings = super::inspect::health(global, &name, true).await.findings;
+    match replacement {
+        Some(replacement) => replacement.finish(global).await,
+        None => Ok(crate::cmd::status::report_join(&findings)),
+    }
 }
 
 async fn check(
@@ -113,6 +134,7 @@ async fn check(
     args: &Args,
     control: &mut Control,
     nodes: &[Node],
+    replacement: Option<&Replacement>,
 ) -> Result<Plan, CommandError> {
     let packages = args.packages.as_deref().map(packages::list).transpose()?;
     let cluster_id = control.get_cluster(GetClusterRequest {}).await?.into_inner().id;
@@ -132,7 +154,8 @@ async fn check(
         cluster_id: &cluster_id,
         nodes,
         controllers: &controllers,
-        name: args.name.as_deref(),
+        name: replacement.map(Replacement::name).or(args.name.as_deref()),
+        replaces: replacement.is_some(),
         packages: packages.as_deref(),
         asked: begun..=jiff::Timestamp::now().as_second(),
     };
@@ -196,6 +219,7 @@ struct Attempt<'a> {
     global: &'a Global,
     args: &'a Args,
     plan: &'a Plan,
+    replacement: Option<&'a Replacement>,
     before: &'a [Node],
     control: Control,
     joining: Joining,
@@ -251,6 +275,10 @@ impl Attempt<'_> {
         output::warnings(installed.all("warning"));
         let mut line = String::new();
         if self.plan.node.is_none() {
+            // As late as possible: a host that cannot be installed leaves the cluster as it was.
+            if let Some(replacement) = self.replacement {
+                replacement.begin(self.global).await?;
+            }
             line = token(&mut self.control, self.args.timeout).await?;
             self.joining = Joining::Perhaps;
         }

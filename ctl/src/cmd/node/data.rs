@@ -43,11 +43,9 @@ pub(super) async fn left_behind(
         record.nodes == [name] && (leaving == Leaving::Removal || !record.services.is_empty())
     });
     let mut lines = Vec::new();
-    for volume in cluster::list(global)
-        .await?
-        .into_iter()
-        .filter(|volume| leaving == Leaving::Removal && volume.node == name)
-    {
+    let (here, elsewhere): (Vec<_>, Vec<_>) =
+        cluster::list(global).await?.into_iter().partition(|volume| volume.node == name);
+    for volume in here.into_iter().filter(|_| leaving == Leaving::Removal) {
         let has_copy = volume.copies.iter().any(|copy| copy.as_of_ms != 0);
         let rest =
             if has_copy { "only its copies stay; see `ctl volume failover`" } else { "it has no copy" };
@@ -84,7 +82,13 @@ pub(super) async fn left_behind(
                 false => "goes on elsewhere without its data",
             };
             let line = |volume| format!("volume {volume} stays on the node; {service_name} {fate}");
-            lines.extend(local_volumes(service).into_iter().map(line));
+            // The task is of before a failover, or has outlived its node.
+            let has_left = |volume: &String| {
+                elsewhere.iter().any(|known| {
+                    known.name == *volume && known.services.iter().any(|user| user == service_name)
+                })
+            };
+            lines.extend(local_volumes(service).into_iter().filter(|volume| !has_left(volume)).map(line));
         }
     }
     Ok(lines)

@@ -12,8 +12,8 @@ use tokio::io::AsyncWriteExt;
 use crate::error::CommandError;
 use crate::ssh::{self, Destination, Session};
 
-/// The node label in which `node add` records how to log in to the host.
-pub(crate) const SSH_LABEL: &str = "roadstead.ssh";
+pub(crate) use container_spec::task::SSH_LABEL;
+
 /// The most lines that are read while waiting for a script.
 const MAX_LINES: usize = 10_000;
 const COMMON: &str = include_str!("host/common.sh");

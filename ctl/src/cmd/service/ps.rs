@@ -93,7 +93,7 @@ type Condition<'a> = Box<dyn Fn(&Task) -> bool + 'a>;
 fn condition(filter: &Filter) -> Result<Condition<'_>, CommandError> {
     let value = filter.value.as_str();
     Ok(match filter.key.as_str() {
-        "state" => Box::new(move |task| state_name(task.state) == value),
+        "state" => Box::new(move |task| ctl_client::view::shown_state(task) == value),
         // Docker knows only these three, and means by running whatever is to run.
         "desired-state" => Box::new(move |task| match value {
             "running" => task.desired_state <= TaskState::Running as i32,

@@ -39,6 +39,10 @@ pub struct Source {
     /// How a preview is deployed.
     #[command(flatten)]
     previews: PreviewFlags,
+    /// With --data-from, restore that stack's backups instead of cloning it: the latest, or the newest until a time such as 2027-01-01T03:00:00Z or an age such as 2h
+    #[arg(long, value_name = "TIME", requires = "data_from", value_parser = backup_time)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "latest")]
+    from_backup: Option<u64>,
     /// Remove the preview with its data this long after this deploy (default: 3d)
     #[arg(long, value_name = "DURATION", requires = "preview", value_parser = seconds)]
     ttl: Option<u32>,
@@ -65,6 +69,14 @@ pub(super) fn seconds(text: &str) -> Result<u32, ParseError> {
     Some(seconds).filter(|seconds| *seconds > 0).ok_or_else(|| "expected at least 1s".into())
 }
 
+/// Milliseconds since 1970, and 0 for the latest backup.
+fn backup_time(text: &str) -> Result<u64, String> {
+    if text == "latest" {
+        return Ok(0);
+    }
+    Ok((crate::moment::when(text)? / 1_000_000).max(1))
+}
+
 impl Source {
     fn options(&self, dry_run: bool) -> Options {
         let resolve_image = match self.resolve_image.as_str() {
@@ -80,6 +92,7 @@ impl Source {
             dry_run,
             preview: PreviewOptions {
                 data_from: self.previews.data_from.clone().unwrap_or_default(),
+                backup_until_ms: self.from_backup,
                 domain: self.previews.preview_domain.clone().unwrap_or_default(),
                 ttl: Duration::from_secs(self.ttl.unwrap_or_default().into()),
                 max_previews: self.previews.max_previews.unwrap_or_default(),

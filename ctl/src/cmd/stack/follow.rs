@@ -89,6 +89,9 @@ pub struct SyncArgs {
     /// Also deploy a commit that was tried before or was force-pushed, and retry failed previews
     #[arg(long, short = 'f')]
     force: bool,
+    /// Deploy the commit that waits because it would leave a volume's data behind; later commits wait again
+    #[arg(long)]
+    leave_data: bool,
     /// Do not wait
     #[arg(long, short = 'd')]
     detach: bool,
@@ -170,7 +173,9 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 
 pub(super) async fn sync(global: &Global, args: SyncArgs) -> Result<ExitCode, CommandError> {
     let mut git = Target::from(global).git().await?;
-    let answer = git.sync_stack(SyncStackRequest { stack: args.stack.clone(), force: args.force }).await?;
+    let request =
+        SyncStackRequest { stack: args.stack.clone(), force: args.force, leave_data: args.leave_data };
+    let answer = git.sync_stack(request).await?;
     if !args.detach {
         let run = runs::wait(&mut git, &args.stack, answer.get_ref().run).await?;
         output::list(global.output, &[ctl_client::view::git::RunRow::from(&run)]);

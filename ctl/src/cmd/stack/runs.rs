@@ -66,6 +66,19 @@ fn warn(problems: &[String]) {
     output::warnings(&Vec::from_iter(problems.iter().map(|problem| printable(problem))));
 }
 
+/// The error for a run whose commit would leave data behind.
+fn waits(stack: &str, run: &GitRun) -> CommandError {
+    let message = format!("run {} of {stack} waits: {}", run.number, printable(&run.message));
+    let mut error = CommandError::new(Kind::NotConverged, message);
+
+    let keep = match run.left_data.iter().find(|name| !name.starts_with('/')) {
+        Some(volume) => format!(", as with `name: {}` on the new volume", printable(volume)),
+        None => String::new(),
+    };
+    error = error.hint(format!("to keep using that data, push a commit that mounts it{keep}"));
+    error.hint(format!("to go on without it:  ctl stack sync {stack} --leave-data"))
+}
+
 /// Shows the output of the branch's runs from the number `first` on, until one of them has deployed its commit or failed.
 pub(super) async fn wait(git: &mut GitClient, stack: &str, first: u64) -> Result<GitRun, CommandError> {
     let mut next = GetRunOutputRequest { stack: stack.to_owned(), run: first, offset: 0 };
@@ -94,6 +107,7 @@ pub(super) async fn wait(git: &mut GitClient, stack: &str, first: u64) -> Result
             match run.state() {
                 State::Running => {}
                 State::Deployed => return Ok(run),
+                State::Failed if !run.left_data.is_empty() => return Err(waits(stack, &run)),
                 State::Failed => {
                     let error = CommandError::new(
                         Kind::NotConverged,

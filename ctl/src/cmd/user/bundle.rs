@@ -2,6 +2,7 @@
 //! names them relative to itself, so that the directory can be moved. Or the same as an archive, for a pipe.
 
 use std::io::Write as _;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -70,6 +71,12 @@ impl Bundle {
     }
 }
 
+/// Whether `host:port` leads to the same machine, wherever it is used.
+pub(super) fn is_loopback(address: &str) -> bool {
+    let is_local = |address: SocketAddr| address.ip().is_loopback() || address.ip().is_unspecified();
+    address.starts_with("localhost:") || address.parse().is_ok_and(is_local)
+}
+
 /// The request for a new certificate of a key that is there.
 pub(super) fn request_of(key: &Path) -> Result<Vec<u8>, CommandError> {
     let text = ctl_client::input::read_text(key).map_err(|error| broken("read", key, &error))?;
@@ -123,6 +130,12 @@ fn broken(action: &str, path: &Path, error: &dyn std::fmt::Display) -> CommandEr
 mod tests {
     use super::*;
     use crate::context::Config;
+
+    #[test]
+    fn only_addresses_of_the_same_machine_are_loopback() {
+        assert!(["127.0.0.1:7443", "[::1]:7443", "localhost:7443"].into_iter().all(is_loopback));
+        assert!(!["192.0.2.1:7443", "cluster.example:7443"].into_iter().any(is_loopback));
+    }
 
     #[test]
     fn a_bundle_can_be_moved_and_is_never_written_over_another() {

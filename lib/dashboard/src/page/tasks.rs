@@ -30,6 +30,7 @@ fn url(task: &Task) -> Url {
 
 fn state(task: &Task) -> Badge {
     let tone = match task.state() {
+        _ if task.is_node_down => Tone::Bad,
         _ if is_alive(task) && task.desired_state() > TaskState::Running => {
             return Tone::Idle.badge("stopping");
         }
@@ -39,7 +40,7 @@ fn state(task: &Task) -> Badge {
         _ if is_alive(task) => Tone::Busy,
         _ => Tone::Idle,
     };
-    tone.badge(views::state_name(task.state))
+    tone.badge(views::shown_state(task))
 }
 
 /// Why it failed or waits.

@@ -22,6 +22,8 @@ const STORE_VARIABLES: [&str; 4] =
 /// Begins the tag by which backups sort as they were made. It is their time in milliseconds, raised where a wrong clock
 /// would have put a backup before an earlier one.
 pub const ORDER_TAG: &str = "order=";
+/// Marks a backup of the cluster's state that was made between two backups of the whole cluster. The next one replaces it.
+pub const INTERIM_TAG: &str = "interim";
 /// Years and months count as their longest.
 const HOURS_PER_YEAR: u32 = 366 * 24;
 const HOURS_PER_MONTH: u32 = 31 * 24;

@@ -59,7 +59,7 @@ impl Mount {
             Kind::Volume if self.plugin().is_some() => Storage::Local,
             Kind::Volume => match self.volume.options.get("type").map(String::as_str) {
                 Some("tmpfs") => Storage::None,
-                Some(name) if NETWORK_TYPES.contains(&name) || name.starts_with("fuse.") => Storage::Network,
+                Some(name) if is_network_type(name) => Storage::Network,
                 _ => Storage::Local,
             },
         }
@@ -81,6 +81,11 @@ impl Mount {
     pub fn writes_data(&self) -> bool {
         !self.read_only && self.storage() != Storage::None
     }
+}
+
+/// Whether several hosts may mount a file system of this type at once.
+pub fn is_network_type(name: &str) -> bool {
+    NETWORK_TYPES.contains(&name) || name.starts_with("fuse.")
 }
 
 fn is_system_path(path: &str) -> bool {

@@ -51,6 +51,8 @@ pub(super) struct StoredVolume {
     other_data: BTreeMap<NodeId, u64>,
     keep_all_until: Option<Timestamp>,
     last_failover: Option<LastFailover>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_backup_outdated: bool,
 }
 
 impl StoredVolume {
@@ -98,6 +100,7 @@ impl From<StoredVolume> for Volume {
                 last: stored.last_backup,
                 error: stored.backup_error,
                 keep_all_until: stored.keep_all_until,
+                is_outdated: stored.is_backup_outdated,
             },
             other_disks: OtherDisks { duplicate: stored.also_on, outdated: stored.other_data },
             trash_before_epoch: stored.trash_before_epoch,
@@ -141,6 +144,7 @@ impl From<Volume> for StoredVolume {
             other_data: volume.other_disks.outdated,
             keep_all_until: volume.backups.keep_all_until,
             last_failover: volume.last_failover,
+            is_backup_outdated: volume.backups.is_outdated,
         }
     }
 }

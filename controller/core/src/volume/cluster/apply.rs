@@ -404,6 +404,11 @@ impl State {
             }
         }
 
+        // Assignments say whether a task may be resumed.
+        if old.stays_on_its_node() != volume.stays_on_its_node() {
+            self.touch_nodes(old.node().into_iter().chain(volume.node()).collect());
+        }
+
         if volume.is_removed() && volume.copies.is_empty() {
             self.volumes.remove_mut(&volume.name);
         } else {

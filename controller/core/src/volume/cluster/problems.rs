@@ -110,7 +110,10 @@ pub(crate) fn of_backup(state: &State, volume: &Volume, now: Timestamp) -> Optio
     // The cluster's own schedule has a finding of its own.
     let has_own_schedule = volume.options.backup.is_some();
     let last = volume.backups.last.as_ref().map_or(Timestamp(volume.id), |last| last.at);
-    if has_own_schedule && now.since(last) > 2 * backup.every + BACKUP_GRACE {
+    if has_own_schedule
+        && !crate::recovery::is_held(state)
+        && now.since(last) > 2 * backup.every + BACKUP_GRACE
+    {
         return Some("backup is overdue".to_owned());
     }
     None

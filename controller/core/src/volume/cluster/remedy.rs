@@ -11,6 +11,7 @@ use crate::object::protection::DiskVolume;
 use crate::object::volume::Volume;
 use crate::state::State;
 use crate::text;
+use crate::time::Timestamp;
 use crate::volume::{self, protection};
 
 /// A way to go on.
@@ -43,7 +44,10 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
     };
     let Some(volume) = state.volume(name) else { return start_empty() };
     if protection::awaits_restore(state, name) {
-        return advise("it is being restored from its backup", "ctl status");
+        if let Some(command) = missing_host(state, volume) {
+            return advise("it comes back on the host that replaces that node", command);
+        }
+        return advise("it is being restored from its copy or backup", "ctl node ls");
     }
     let awaited: Vec<&str> = protection::awaited(state).map(|node| node.name.as_str()).collect();
     if !awaited.is_empty() {
@@ -97,20 +101,17 @@ fn copy_nodes<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = 
         .filter_map(|(node, _)| state.node(node))
 }
 
+/// Whether a volume's last backup loses less than a copy that has all writes until `copied_at`.
+pub(crate) fn has_newer_backup(volume: &Volume, copied_at: Timestamp) -> bool {
+    volume.backups.last.as_ref().is_some_and(|last| last.at > copied_at.plus(volume.options.every))
+}
+
 fn from_copy(state: &State, volume: &Volume) -> Option<Remedy> {
     let name = &volume.name;
     let node = copy_nodes(state, volume).next()?;
     let group = moves::group_of(state, &Groups::of(state), name).ok()?;
     match failover::best(state, &group, None, state.time()) {
-        Ok(best)
-            if volume
-                .backups
-                .last
-                .as_ref()
-                .is_some_and(|last| last.at > best.as_of.plus(volume.options.every)) =>
-        {
-            from_backup(state, volume)
-        }
+        Ok(best) if has_newer_backup(volume, best.as_of) => from_backup(state, volume),
         Ok(best) => {
             Some(advise(format!("node {} has a copy", best.to.name), format!("ctl volume failover {name}")))
         }
@@ -208,4 +209,16 @@ pub fn homes<'a>(state: &'a State, groups: &Groups<'_>, name: &str) -> Vec<&'a A
         (node.id != group.node, !node.takes_tasks(), !has_copy, !has_its_name, held)
     });
     nodes
+}
+
+/// The command that gives a volume which waits for a restore a node to go to, if it has none.
+#[must_use]
+pub fn missing_host(state: &State, volume: &Volume) -> Option<String> {
+    let name = &volume.node_name;
+    let needs_that_host = state.protection.replacements.volumes.contains_key(&volume.name)
+        || homes(state, &Groups::of(state), &volume.name).is_empty();
+    if !needs_that_host || state.node_by_name(name).is_some() {
+        return None;
+    }
+    Some(format!("ctl node add --replace {name} HOST"))
 }

@@ -1,18 +1,25 @@
-//! Findings about the cluster's data as a whole: a recovery, its backups, and what has none.
+//! Findings about the cluster's data as a whole: its backups, what has none, and what was set aside.
 
 use crate::finding::{Report, warning};
 use crate::object::alert::{Finding, Severity};
-use crate::text;
+use crate::state::State;
+use crate::volume::cluster::group::Groups;
+use crate::volume::cluster::remedy;
 use crate::volume::protection;
+use crate::{recovery, text};
 
 pub(crate) fn check(report: &mut Report<'_>) {
     let state = report.state;
-    check_recovery(report);
     check_backups(report);
+    protection::checks::check(report);
     for (node, trash) in
         state.protection.trash.iter().filter_map(|(id, trash)| Some((&state.node(id)?.name, trash)))
     {
         for name in &trash.set_aside {
+            if let Some(finding) = two_histories(state, node, name) {
+                report.add(finding);
+                continue;
+            }
             report.add(Finding {
                 severity: Severity::Info,
                 summary: format!("volume {name} on node {node} has writes that its successor lacks; take what you need, then remove it"),
@@ -35,36 +42,6 @@ pub(crate) fn check(report: &mut Report<'_>) {
     }
 }
 
-fn check_recovery(report: &mut Report<'_>) {
-    let state = report.state;
-    let Some(recovery) = &state.protection.recovery else { return };
-    let mut command = "ctl node ls";
-    let summary = if protection::is_learning(state) {
-        let names = text::list(protection::awaited(state).map(|node| node.name.as_str()));
-        format!(
-            "the controllers were restored, and show what their backup knew: they have not heard from {names}"
-        )
-    } else if !protection::is_recovering(state) {
-        return;
-    } else if state.nodes().next().is_none() {
-        command = "ctl cluster token";
-        format!(
-            "the cluster was restored, and waits for hosts to join as {}",
-            text::list(recovery.former_nodes.keys().map(String::as_str))
-        )
-    } else if recovery.error.is_empty() {
-        format!("the cluster is being restored: {} volumes are left", recovery.volumes.len())
-    } else {
-        format!("the cluster is not restored yet, and keeps trying: {}", recovery.error)
-    };
-    report.add(Finding {
-        severity: Severity::Critical,
-        summary,
-        command: command.to_owned(),
-        ..warning("recovery", "cluster", "")
-    });
-}
-
 fn check_backups(report: &mut Report<'_>) {
     let state = report.state;
     for volume in state.cluster_volumes() {
@@ -77,12 +54,12 @@ fn check_backups(report: &mut Report<'_>) {
                     "volume {} has only its newest backup: it is backed up {backup}",
                     volume.name
                 ),
-                command: format!("ctl volume inspect {}", volume.name),
+                command: format!("ctl volume inspect --cluster {}", volume.name),
                 ..warning("no-backup", "volume", &volume.name)
             });
         }
     }
-    let Some(policy) = state.protection.policy.as_ref().filter(|_| !protection::is_recovering(state)) else {
+    let Some(policy) = state.protection.policy.as_ref().filter(|_| !recovery::is_held(state)) else {
         return;
     };
     let last = state.protection.last_backup.clone().unwrap_or_default();
@@ -96,4 +73,31 @@ fn check_backups(report: &mut Report<'_>) {
         command: "ctl backup create".to_owned(),
         ..warning("backup", "cluster", "")
     });
+}
+
+/// The finding for data that a node has set aside, if the volume had gone on without that node's disk.
+fn two_histories(state: &State, node: &str, kept: &str) -> Option<Finding> {
+    let (name, suffix) = kept.rsplit_once(".kept-")?;
+    let refill = state.protection.replacements.refills.get(name)?;
+    if !suffix.starts_with(&format!("{}-", refill.volume_id / 1000)) || state.volume(name).is_none() {
+        return None;
+    }
+
+    // The volume's tasks may be bound to their node, by their constraints or their other volumes.
+    let command = if remedy::homes(state, &Groups::of(state), name).iter().any(|home| home.name == node) {
+        format!("ctl volume rename --replace --node {node} {kept} {name}")
+    } else {
+        format!(
+            "ctl volume export --node {node} {kept} {kept}.tar && ctl volume import --replace {name} {kept}.tar"
+        )
+    };
+
+    Some(Finding {
+        summary: format!(
+            "volume {name} has two histories: it went on without node {node}, which is back with what it had. Keep the one in \
+             use with `ctl volume rm --node {node} {kept}`, or go back to that node's"
+        ),
+        command,
+        ..warning("two-histories", "volume", name)
+    })
 }

@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{backup_of, places};
+use super::{backup_of, checks, places};
 use crate::command::protection::RepositoryReport;
 use crate::ids::NodeId;
 use crate::object::protection::{BackupPlace, Destination, Repository};
 use crate::state::State;
+use crate::time::Timestamp;
 
 /// The repository of the cluster's state. No volume's name begins with an underscore.
 pub const STATE_REPOSITORY: &str = "_cluster";
@@ -20,7 +21,7 @@ pub const IMAGES_REPOSITORY: &str = "_images";
 const MAX_NEIGHBOURS: usize = 4;
 
 /// The destination and the name of a repository.
-fn split(location: &str) -> (&str, &str) {
+pub(super) fn split(location: &str) -> (&str, &str) {
     location.rsplit_once('/').unwrap_or(("", location))
 }
 
@@ -137,9 +138,13 @@ fn may_report(state: &State, node: NodeId, report: &RepositoryReport) -> bool {
 }
 
 /// Records what a node says of a repository. A report that comes twice changes nothing.
-pub(crate) fn take_report(state: &mut State, node: NodeId, report: &RepositoryReport) {
+pub(crate) fn take_report(state: &mut State, node: NodeId, report: &RepositoryReport, at: Timestamp) {
     if !may_report(state, node, report) {
         return;
+    }
+
+    if let Some(reading) = report.reading {
+        checks::read(state, &report.repository, reading, at);
     }
 
     if !report.id.is_empty() {
@@ -190,6 +195,7 @@ fn opened(state: &mut State, node: NodeId, location: &str, id: &str) {
 pub(crate) fn start_over(state: &mut State, destination: &str) {
     // The entry stays, or `learn` would take the destination for one of an older release.
     *destination_mut(state, destination) = Destination::default();
+    state.protection_mut().checks.retain(|location, _| split(location).0 != destination);
 
     let is_in_use = cluster_destination(state) == Some(destination)
         || state

@@ -194,7 +194,7 @@ fn files_of_routes(services: &[v1::StackService]) -> BTreeSet<(FileKind, String)
 }
 
 /// The version that has this value: the one in use or the newest, if they do, else a new one.
-fn file(
+pub(super) fn file(
     trial: &mut Trial<'_>,
     in_use: &[TaskFile],
     kind: FileKind,
@@ -309,7 +309,7 @@ async fn look_up(
 }
 
 /// Puts each service after those that it depends on, and otherwise by name.
-fn ordered(mut waiting: Vec<StackService>) -> Result<Vec<StackService>, Status> {
+pub(super) fn ordered(mut waiting: Vec<StackService>) -> Result<Vec<StackService>, Status> {
     waiting.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
     if let Some(pair) = waiting.windows(2).find(|pair| pair[0].spec.name == pair[1].spec.name) {
         return Err(Status::invalid_argument(format!("service {} is in the stack twice", pair[0].spec.name)));

@@ -136,7 +136,7 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
         ("hooks", o.post_start != p.post_start || o.pre_stop != p.pre_stop),
         ("nodes", a.affinity != b.affinity),
         ("container name", is_renamed(a, b)),
-        ("restarts with a dependency", a.force != b.force && !is_renamed(a, b)),
+        ("restarts, for a dependency or after a recovery", a.force != b.force && !is_renamed(a, b)),
     ];
     details.extend(settings.iter().filter(|(_, differs)| *differs).map(|(name, _)| (*name).to_owned()));
     if details.is_empty() {

@@ -12,6 +12,7 @@ use controller_base::suggest;
 use controller_consensus::store::ProposeError;
 use controller_core::object::git::Commit;
 use controller_core::object::preview::Change as PreviewChange;
+use controller_core::recovery;
 use controller_core::rollout::{self, first_start};
 use controller_core::volume::survey::Survey;
 use controller_core::{
@@ -25,7 +26,7 @@ use proto::v1;
 use proto::v1::stack_change::To;
 use tonic::Status;
 
-use super::{compose, content, describe, folders, network, preview, rights};
+use super::{compose, content, describe, folders, network, preview, rights, start_check};
 use crate::api::follow::{self, Update};
 use crate::{Context, deploy};
 
@@ -180,11 +181,24 @@ pub(crate) async fn plan_updates(
     Ok(plan.into_command())
 }
 
+/// Plans the preview of a start check. Whoever began that was authorised for the stack, and gets no access by it.
+pub(super) async fn plan_start_check(
+    context: &Context,
+    preview: String,
+    prepared: start_check::Prepared,
+) -> Result<Plan, Status> {
+    let goal = Goal::StartCheck(Box::new(prepared));
+    let mut plan = Box::pin(plan_goal(context, &Caller::new(ADMIN), preview, goal)).await?;
+    "start-check".clone_into(&mut plan.revision.user);
+    Ok(plan)
+}
+
 enum Goal<'a> {
     Deploy { spec: v1::StackSpec, preview: Option<v1::PreviewRequest> },
     RollBack { number: u64, with_volumes: bool },
     Remove,
     Updates(&'a [Update]),
+    StartCheck(Box<start_check::Prepared>),
 }
 
 async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<'_>) -> Result<Plan, Status> {
@@ -215,6 +229,7 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
             }
             wanted
         }
+        Goal::StartCheck(prepared) => start_check::content(&mut trial, &mut state, *prepared).await?,
         Goal::RollBack { number, with_volumes } => {
             let earlier = earlier(&state, &name, number)?;
             for service in &earlier.content.services {
@@ -400,7 +415,10 @@ fn try_services(
         let follows =
             service.depends_on.iter().any(|other| other.restart && restarted.contains(&other.service));
         service.spec.force = old.map_or(0, |old| {
-            old.spec.force.wrapping_add((follows || describe::is_renamed(&old.spec, &service.spec)).into())
+            let is_forced = follows
+                || recovery::runs_newer_release(live, old)
+                || describe::is_renamed(&old.spec, &service.spec);
+            old.spec.force.wrapping_add(is_forced.into())
         });
         // Neither is the way in which a client of Docker's API has written the service.
         service.spec.docker_spec = old.and_then(|old| old.spec.docker_spec.clone());

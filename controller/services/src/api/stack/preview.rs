@@ -9,8 +9,10 @@ use controller_core::access::{Action, Kind, Object, may};
 use controller_core::object::preview::Change;
 use controller_core::preview::data::{Cloner, VolumeClone, source_stack};
 use controller_core::preview::{DEFAULT_MAX, DEFAULT_TTL};
+use controller_core::volume::protection;
 use controller_core::volume::survey::Survey;
 use controller_core::{Command, Refusal, StackContent, State, generation, try_apply};
+use controller_volumes::api::backup::origins;
 use controller_volumes::api::cluster_volume::check;
 use proto::v1;
 
@@ -69,20 +71,27 @@ pub(super) async fn clone_data(
         }
         found => found?,
     };
+
+    let mut clones: Vec<VolumeClone> = Vec::new();
     for service in &wanted.services {
-        let (clones, warnings) =
+        let (planned, warnings) =
             Cloner { state: live, stack: trial.stack, from: &from }.plan(&service.spec)?;
         trial.warnings.extend(warnings);
-        for clone in clones {
-            // A service may mount one volume twice.
-            if live.volume(&clone.volume.name).is_some() {
-                continue;
+        for clone in planned {
+            // Several services may mount one volume, and one service may mount it twice.
+            if !clones.iter().any(|known| known.volume.name == clone.volume.name) {
+                check_right(trial, live, &clone)?;
+                clones.push(clone);
             }
-            check_clone(trial, live, &clone).await?;
-            for command in clone.commands(trial.at) {
-                try_apply(live, &command)?;
-                trial.set_up(command)?;
-            }
+        }
+    }
+
+    if asked.from_backup {
+        choose_backups(trial, live, &mut clones, asked.backup_at_ms).await?;
+    }
+    for clone in &clones {
+        add_clone(trial, live, clone).await?;
+        if clone.backup.is_none() {
             let cost = if clone.source.options.size.is_none() {
                 ", whose containers are paused for the last changes"
             } else {
@@ -97,14 +106,59 @@ pub(super) async fn clone_data(
     Ok(())
 }
 
-async fn check_clone(trial: &Trial<'_>, live: &State, clone: &VolumeClone) -> Result<(), ApiError> {
-    let source = Object::named(live, Kind::Volume, &clone.source.name);
-    if let Some(user) = trial.caller.user(live).filter(|user| !may(user, Action::Use, &source)) {
-        return require_rules(user, &Object::stack(trial.stack), [source.rule()]);
+/// Has the clones restored from backups. Those whose source has none start empty.
+async fn choose_backups(
+    trial: &mut Trial<'_>,
+    live: &State,
+    clones: &mut Vec<VolumeClone>,
+    until_ms: u64,
+) -> Result<(), ApiError> {
+    let without: Vec<VolumeClone> =
+        clones.extract_if(.., |clone| protection::backup_of(live, &clone.source).is_none()).collect();
+    for clone in &without {
+        let source = &clone.source.name;
+        if clones.is_empty() && !live.is_preview(trial.stack) {
+            return Err(ApiError::Precondition(format!(
+                "volume {source} has no backups; leave out --from-backup to clone it, or see `ctl backup enable`"
+            )));
+        }
+        trial
+            .warnings
+            .push(format!("volume {}: starts empty, because {source} has no backups", clone.volume.name));
     }
-    let Some(node) = clone.source.node().and_then(|id| live.node(&id)) else { return Ok(()) };
-    let options = Options { size: clone.source.options.size, ..Options::default() };
-    check::node(&trial.context.volumes, node, &clone.volume.name, &options).await
+
+    let chosen = origins::choose(&trial.context.volumes, live, clones, until_ms).await?;
+    for (clone, backup) in clones.iter().zip(chosen) {
+        trial.notes.push(format!("volume {} starts from the backup {}", clone.volume.name, backup.title));
+    }
+    Ok(())
+}
+
+/// A volume's backups have its data, so reading them takes the same right as cloning it.
+fn check_right(trial: &Trial<'_>, live: &State, clone: &VolumeClone) -> Result<(), ApiError> {
+    let source = Object::named(live, Kind::Volume, &clone.source.name);
+    match trial.caller.user(live).filter(|user| !may(user, Action::Use, &source)) {
+        Some(user) => require_rules(user, &Object::stack(trial.stack), [source.rule()]),
+        None => Ok(()),
+    }
+}
+
+/// Has a clone created when the revision begins, if its node has room. `live` gets it too.
+pub(super) async fn add_clone(
+    trial: &mut Trial<'_>,
+    live: &mut State,
+    clone: &VolumeClone,
+) -> Result<(), ApiError> {
+    if let Some(node) = clone.source.node().and_then(|id| live.node(&id)) {
+        let options = Options { size: clone.source.options.size, ..Options::default() };
+        check::node(&trial.context.volumes, node, &clone.volume.name, &options).await?;
+    }
+
+    for command in clone.commands(trial.at) {
+        try_apply(live, &command)?;
+        trial.set_up(command)?;
+    }
+    Ok(())
 }
 
 /// Refuses volumes that nodes had before the preview, since it would delete them. Its other records go with its revision.

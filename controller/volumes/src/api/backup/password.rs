@@ -71,8 +71,10 @@ pub(super) async fn change(
     }
 
     context.store.propose_as(caller, command).await.map_err(ApiError::from)?;
-    if let Some(last) = state.protection().last_backup.as_ref().filter(|_| name.is_empty()) {
-        let saved = cluster::save_state(context, context.store.state(), last).await;
+
+    // The saved state has the old password, which is about to open nothing.
+    if let Some(last) = state.protection().last_backup.as_ref().filter(|_| cluster::policy(&state).is_ok()) {
+        let saved = cluster::save_state(context, context.store.state(), last, !name.is_empty()).await;
         saved.map_err(|error| {
             refused(format!("keep the old password until `ctl backup create` has succeeded: {error}"))
         })?;

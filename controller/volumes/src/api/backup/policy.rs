@@ -11,14 +11,16 @@ use controller_base::clock::clock;
 use controller_ca::backup::MIN_PASSPHRASE_CHARS;
 use controller_core::command::protection::ProtectionChange;
 use controller_core::object::protection::BackupPolicy;
-use controller_core::volume::protection::{self, places};
-use controller_core::{Command, NodeId, Schedule, State};
+use controller_core::volume::protection::{self, checks, places};
+use controller_core::{Command, NodeId, Schedule, State, recovery};
 use proto::v1;
 use tonic::Status;
 
 use crate::Context;
 use crate::protection::schedule::{DAY, due};
-use crate::protection::{STATE_REPOSITORY, cluster_keys, for_nodes, known, node, seal};
+use crate::protection::{
+    STATE_REPOSITORY, catalog, choose, cluster_keys, for_nodes, interim, known, node, seal,
+};
 
 const MAX_SECRET_BYTES: usize = 16 << 10;
 
@@ -38,7 +40,46 @@ pub(super) fn get(state: &State) -> v1::GetBackupPolicyResponse {
         next_at_ms: policy.and_then(|policy| due(policy, last)).unwrap_or_default().0,
         error: last.map(|last| last.error.clone()).unwrap_or_default(),
         unprotected: unprotected(state),
+        outdated: outdated(state),
+        problems: problems(state),
+        is_held: recovery::is_held(state),
     }
+}
+
+/// What has changed since its last backup.
+fn outdated(state: &State) -> Vec<String> {
+    let mut titles = Vec::new();
+    if interim::is_outdated(state) {
+        titles.push("the cluster's state, which has changed".to_owned());
+    }
+    for volume in checks::outdated(state) {
+        let why =
+            if volume.backups.last.is_some() { "was restored or replaced" } else { "is new or renamed" };
+        titles.push(format!("volume {}, which {why}", volume.name));
+    }
+    titles
+}
+
+/// What the looks at the repositories have found.
+pub(super) fn problems(state: &State) -> Vec<String> {
+    checks::findings(state, clock()).into_iter().map(|finding| finding.summary).collect()
+}
+
+/// A warning if the destination has backups of another cluster's state. Its user may have meant to recover that cluster.
+fn other_cluster(state: &State, destination: &str, mut backups: Vec<v1::Snapshot>) -> Option<String> {
+    catalog::mark(state, &mut backups);
+    let own_id = state.cluster()?.id;
+    let is_other = |backup: &&v1::Snapshot| {
+        backup.is_of_other_cluster || !backup.cluster_id.is_empty() && backup.cluster_id != own_id.as_str()
+    };
+
+    let latest = backups.iter().rfind(is_other)?;
+    Some(format!(
+        "{destination} has backups of another cluster, the latest of {}; they stay as they are. If you meant to recover \
+         that cluster, run on a host that is in none: ctl cluster init --restore {destination} --secret-file FILE --backup {}",
+        choose::time(latest.created_at_ms),
+        latest.name
+    ))
 }
 
 /// All that a recovery on new hosts would lack.
@@ -186,6 +227,7 @@ async fn check_destination(
             "backups beyond the new --keep are deleted after a day, unless you raise it again".to_owned(),
         );
     }
+    warnings.extend(other_cluster(&state, &backup.to, opened.backups));
     if opened.is_beside_volumes {
         warnings.push(format!(
             "{} is on the same disk as the volumes of node {}, and would be lost with them; if you meant a share, \

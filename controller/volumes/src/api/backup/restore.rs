@@ -12,7 +12,7 @@ use proto::v1;
 use crate::Context;
 use crate::api::cluster_volume::replace;
 use crate::protection::catalog::Catalog;
-use crate::protection::{choose, refused, restore};
+use crate::protection::{choose, node, refused, restore};
 
 const MAX_VOLUMES: usize = 1000;
 
@@ -33,6 +33,9 @@ pub(super) async fn restore(
     }
     if !(1..=MAX_VOLUMES).contains(&origins.len()) {
         return Err(refused(format!("a restore takes 1 to {MAX_VOLUMES} volumes")));
+    }
+    if !request.stack.is_empty() {
+        warnings.extend(Box::pin(leave_newer(context, &state, &mut origins, request.at_ms)).await?);
     }
     let nodes = place(&state, &origins, &request.node)?;
 
@@ -86,6 +89,37 @@ pub(super) async fn restore(
         context.store.propose_as(caller, restore::command(staged)).await?;
     }
     Ok(v1::RestoreResponse { backups, warnings })
+}
+
+/// Takes the volumes out that a stack got after its backup, and names them. If that would leave none, all stay in, and the
+/// restore says why there is nothing to restore.
+async fn leave_newer(
+    context: &Context,
+    state: &State,
+    origins: &mut Vec<v1::VolumeOrigin>,
+    until_ms: u64,
+) -> Result<Vec<String>, ApiError> {
+    let mut newer = Vec::new();
+    for origin in origins.iter() {
+        let Some(volume) = state.volume(&origin.volume) else { continue };
+        let may_be_newer = if until_ms == 0 { volume.backups.last.is_none() } else { origins.len() > 1 };
+        if may_be_newer
+            && Catalog::read(context, state, node::near(state, &volume.name)?, origin)
+                .await?
+                .is_newer(volume, until_ms)
+        {
+            newer.push(volume.name.clone());
+        }
+    }
+    if newer.len() == origins.len() {
+        return Ok(Vec::new());
+    }
+
+    origins.retain(|origin| !newer.contains(&origin.volume));
+    Ok(newer
+        .iter()
+        .map(|name| format!("volume {name} is newer than the backup, and stays as it is"))
+        .collect())
 }
 
 /// The node of each volume. Lost ones that the same tasks mount follow the first.

@@ -20,12 +20,13 @@ pub(super) async fn list(context: &Context) -> Result<Vec<v1::Snapshot>, ApiErro
     let location = repository.repository.clone();
     let reader = node::any(&state)?;
 
-    let opened = node::open(context, reader, repository, false).await?;
+    let mut opened = node::open(context, reader, repository, false).await?;
     let has_existed =
         controller_core::volume::protection::repositories::expected(&state, &location, &reader.id).is_some();
     if has_existed && !opened.exists {
         return Err(crate::protection::catalog::vanished(&location));
     }
+    crate::protection::catalog::mark(&state, &mut opened.backups);
     Ok(opened.backups)
 }
 

@@ -25,6 +25,8 @@ pub(super) struct Known<'k> {
     pub(super) nodes: &'k [Node],
     pub(super) controllers: &'k [String],
     pub(super) name: Option<&'k str>,
+    /// The node of that name is lost, and the host takes its place.
+    pub(super) replaces: bool,
     pub(super) packages: Option<&'k [Package]>,
     /// This machine's time while the host was asked, in seconds.
     pub(super) asked: RangeInclusive<i64>,
@@ -162,8 +164,8 @@ impl Plan {
         }
         let hostname = facts.text("hostname").to_ascii_lowercase().replace('_', "-");
         match name(known.name.unwrap_or(&hostname)) {
-            Ok(name) if known.nodes.iter().any(|node| node.name == name) => self.problems.push(format!(
-                "the cluster already has a node named {name}; choose another --name, or remove that node"
+            Ok(name) if !known.replaces && known.nodes.iter().any(|node| node.name == name) => self.problems.push(format!(
+                "the cluster already has a node named {name}; choose another --name, or if that node's host is lost, add --replace {name}"
             )),
             Ok(name) => self.name = name,
             Err(rule) => self.problems.push(format!("its hostname is no node name ({rule}); use --name")),
@@ -197,7 +199,15 @@ mod tests {
         let asked = 990..=1010;
         plan(
             &facts,
-            &Known { cluster_id: "c1", nodes: &[], controllers: &controllers, name, packages, asked },
+            &Known {
+                cluster_id: "c1",
+                nodes: &[],
+                controllers: &controllers,
+                name,
+                packages,
+                asked,
+                replaces: false,
+            },
         )
     }
 

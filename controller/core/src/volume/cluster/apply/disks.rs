@@ -103,6 +103,12 @@ fn learn_live(
     is_first: bool,
     at: Timestamp,
 ) -> Result<(), Refusal> {
+    if !is_first
+        && crate::recovery::hosts::is_of_abandoned_recovery(state, disk)
+        && known.id.max(known.epoch) < disk.id.max(disk.epoch)
+    {
+        return Ok(());
+    }
     if outranks_record(state, node, disk, known, is_first) {
         let mut volume = moves::without_move(state, &disk.name, DATA_CHANGED_PLACE, at)?;
         catch_up(&mut volume, disk);
@@ -128,7 +134,7 @@ fn learn_live(
     } else {
         volume.other_disks.outdated.retain(|other, _| state.node(other).is_some());
         volume.other_disks.outdated.insert(node, disk.epoch);
-        if disk.id == known.id {
+        if disk.id == known.id || crate::recovery::hosts::went_on_without(state, disk) {
             volume.copies.entry(node).or_default();
         }
     }

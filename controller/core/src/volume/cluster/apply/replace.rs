@@ -6,7 +6,7 @@ use container_spec::task::SLOT_LABEL;
 
 use super::{begin_epoch, create, disks, find, moves, outdate_copies, refuse, removal};
 use crate::command::Replacement;
-use crate::generation::COUNTED_PAUSES;
+use crate::generation::{COUNTED_PAUSES, RECOVERY};
 use crate::ids::NodeId;
 use crate::object::Volume;
 use crate::object::volume::{Permitted, Scope, Transition, VolumeCopy};
@@ -54,6 +54,7 @@ pub(super) fn replace(state: &mut State, wanted: &Replacement, at: Timestamp) ->
 
     // The backups after the one that is restored must not be pushed out by those that follow.
     volume.backups.keep_all_until = Some(at.plus(GRACE_PERIOD));
+    volume.backups.is_outdated = state.records(RECOVERY);
 
     // A node that is down may still be writing, so its data is set aside for good instead of going to the trash.
     let is_up = volume.node().and_then(|node| state.node(&node)).is_some_and(|node| node.is_ready());

@@ -43,6 +43,9 @@ fn apply_one(
     } else {
         from_own_node(&mut volume, node, report, at)?;
     }
+    if volume.backups.last != known.backups.last {
+        protection::checks::backed_up(state, &known);
+    }
     state.put_volume(volume);
 
     if known.moving().is_some_and(|transfer| transfer.to == node) {
@@ -88,6 +91,7 @@ fn from_own_node(
             volume.backups.error.clone_from(&report.error);
             if report.error.is_empty() {
                 volume.backups.last = Some(LastBackup { id: id.clone(), node, at });
+                volume.backups.is_outdated = false;
             }
         }
         _ => {}

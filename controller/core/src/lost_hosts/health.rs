@@ -1,0 +1,280 @@
+//! Findings about a recovery and its aftermath. Each names the one command that goes on.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::volumes;
+use crate::finding::{Report, warning};
+use crate::object::alert::{Finding, Severity};
+use crate::object::recovery::{Mode, Refill};
+use crate::object::{Service, TaskState, Volume};
+use crate::recovery::{self, hosts};
+use crate::state::State;
+use crate::text;
+use crate::time::Timestamp;
+use crate::volume::cluster::{owner, remedy};
+use crate::volume::protection;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+pub(crate) fn check(report: &mut Report<'_>) {
+    let state = report.state;
+    if let Some(Obstacle { summary, command, .. }) = obstacle(state) {
+        report.add(Finding {
+            severity: Severity::Critical,
+            summary,
+            command,
+            ..warning("recovery", "cluster", "")
+        });
+    }
+
+    check_rehearsal(report);
+    check_paused(report);
+    for service in state.services() {
+        check_newer_release(report, service);
+    }
+    for (name, refill) in &state.protection.replacements.refills {
+        if let Some(volume) = state.volume(name) {
+            check_refill(report, volume, refill);
+        }
+    }
+}
+
+/// What a recovery or a replacement waits for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Obstacle {
+    /// In words.
+    pub summary: String,
+    /// The command that goes on, or shows more.
+    pub command: String,
+    /// Waiting alone does not end it.
+    pub needs_user: bool,
+}
+
+impl Obstacle {
+    fn for_user(summary: String, command: impl Into<String>) -> Self {
+        Self { summary, command: command.into(), needs_user: true }
+    }
+
+    fn passing(summary: String, command: impl Into<String>) -> Self {
+        Self { summary, command: command.into(), needs_user: false }
+    }
+}
+
+/// `None` if nothing is being recovered or replaced.
+#[must_use]
+pub fn obstacle(state: &State) -> Option<Obstacle> {
+    of_hosts(state).or_else(|| of_volumes(state))
+}
+
+fn of_hosts(state: &State) -> Option<Obstacle> {
+    let full = recovery::full(state);
+    if let Some(full) = full.filter(|full| !full.rivals.is_empty()) {
+        let hosts: Vec<String> = full.rivals.iter().map(|name| old_host(state, name)).collect();
+        let summary = format!(
+            "the old cluster still runs on {}, so data may be written in two places; to end that and keep its volumes, \
+             run this on each old host, and not here, and then add it again",
+            text::list(hosts.iter().map(String::as_str))
+        );
+        return Some(Obstacle::for_user(summary, "ctl cluster leave --force"));
+    }
+
+    let open = full.filter(|full| !full.is_complete);
+    let has_no_host = state.nodes().count() == protection::awaited(state).count();
+    let takes_new_hosts =
+        open.map_or(protection::is_recovering(state), |full| full.options.mode != Mode::WaitForHosts);
+    if has_no_host && takes_new_hosts {
+        let summary =
+            format!("the cluster was restored, and waits for hosts to join as {}", old_names(state));
+        return Some(Obstacle::for_user(summary, "ctl cluster token"));
+    }
+
+    if protection::is_learning(state) {
+        let names =
+            text::list(protection::awaited(state).map(|node| node.name.as_str()).collect::<BTreeSet<_>>());
+        let summary = format!(
+            "the controllers were restored, and what they show may be outdated: they have not heard from {names}"
+        );
+        return Some(match protection::awaited(state).min_by_key(|node| &node.name) {
+            Some(node) => Obstacle::passing(
+                format!("{summary}; start those hosts, or replace each that is lost"),
+                hosts::replace_command(node),
+            ),
+            None => Obstacle::passing(summary, "ctl node ls"),
+        });
+    }
+
+    let node = open.and(hosts::awaited_with_data(state).min_by_key(|node| &node.name))?;
+    let summary = format!(
+        "the recovery waits for node {}, and so do backups, alerts, git and jobs; start its host, or replace it if it is lost",
+        node.name
+    );
+    Some(Obstacle::for_user(summary, hosts::replace_command(node)))
+}
+
+/// By its address, since a new host may have its name.
+fn old_host(state: &State, name: &str) -> String {
+    let awaited =
+        protection::awaited(state).find(|node| node.name == name).map(|node| &node.description.address);
+    let former = hosts::last_former(state, name).map(|former| &former.address);
+    match awaited.or(former).and_then(|address| address.rsplit_once(':')) {
+        Some((host, _port)) => format!("{host} (the old node {name})"),
+        None => format!("the old node {name}"),
+    }
+}
+
+fn of_volumes(state: &State) -> Option<Obstacle> {
+    let waiting: Vec<_> = volumes::waiting(state).filter_map(|(name, _)| state.volume(name)).collect();
+    let is_open = recovery::full(state).is_some_and(|full| !full.is_complete);
+    if waiting.is_empty() && !protection::is_recovering(state) && !is_open {
+        return None;
+    }
+
+    let recovery = state.protection.recovery.as_ref();
+    let error = recovery.map_or(&state.protection.replacements.error, |recovery| &recovery.error);
+    if !error.is_empty() && (!waiting.is_empty() || protection::is_recovering(state)) {
+        let summary = format!("the cluster is not restored yet, and keeps trying: {error}");
+        return Some(Obstacle::for_user(summary, "ctl backup ls"));
+    }
+
+    // Those that can come back go first.
+    let mut missing_hosts = waiting.iter().map(|volume| Some((volume, remedy::missing_host(state, volume)?)));
+    if !protection::awaits_images(state)
+        && let Some(Some((volume, command))) = missing_hosts.next()
+        && missing_hosts.all(|host| host.is_some())
+    {
+        let summary = format!("volume {} waits for a host to replace node {}", volume.name, volume.node_name);
+        return Some(Obstacle::for_user(summary, command));
+    }
+
+    let summary = if protection::awaits_images(state) {
+        "the cluster is being restored: its images come first".to_owned()
+    } else {
+        format!("the cluster is being restored; volumes that are left: {}", waiting.len())
+    };
+    Some(Obstacle::passing(summary, "ctl volume ls --cluster"))
+}
+
+/// The names of the nodes of the backup.
+fn old_names(state: &State) -> String {
+    let mut names: BTreeSet<&str> = protection::awaited(state).map(|node| node.name.as_str()).collect();
+    names.extend(state.protection.replacements.nodes.values().map(|former| former.name.as_str()));
+    if let Some(recovery) = &state.protection.recovery {
+        names.extend(recovery.former_nodes.keys().map(String::as_str));
+    }
+    names.remove("");
+    text::list(names)
+}
+
+fn check_rehearsal(report: &mut Report<'_>) {
+    let (severity, why) = match recovery::full(report.state).map(|full| full.options.mode) {
+        Some(Mode::Rehearsal) => (Severity::Info, "this cluster is a rehearsal"),
+        Some(Mode::OldClusterRuns) => {
+            (Severity::Warning, "the old cluster was still running, so this one is a rehearsal")
+        }
+        _ => return,
+    };
+
+    report.add(Finding {
+        severity,
+        summary: format!(
+            "{why}: it makes no backups, sends no alerts, runs no jobs, follows no git and orders no certificates; to make it \
+             the real one, switch the other off and take over"
+        ),
+        command: "ctl cluster take-over".to_owned(),
+        ..warning("recovery", "cluster", "rehearsal")
+    });
+}
+
+fn check_paused(report: &mut Report<'_>) {
+    let state = report.state;
+    if recovery::is_rehearsal(state) {
+        return;
+    }
+
+    for (stack, _) in state.follows().filter(|(stack, _)| recovery::is_stack_paused(state, stack)) {
+        report.add(Finding {
+            summary: format!(
+                "stack {stack} deploys no commit, because the cluster was restored to an earlier state; revert what did the \
+                 damage, and then go on"
+            ),
+            command: format!("ctl stack sync {stack} --force"),
+            ..warning("git-source", "stack", stack)
+        });
+    }
+    for service in state.services().filter(|service| recovery::is_service_paused(state, service)) {
+        let name = &service.spec.name;
+        report.add(Finding {
+            summary: format!(
+                "service {name} does not follow its tag, because the cluster was restored to an earlier state; push a good \
+                 image, and then go on"
+            ),
+            command: format!("ctl service update --force {name}"),
+            ..warning("follow", "service", name)
+        });
+    }
+}
+
+fn check_newer_release(report: &mut Report<'_>, service: &Service) {
+    if !recovery::runs_newer_release(report.state, service) {
+        return;
+    }
+
+    let name = &service.spec.name;
+    let command = match service.stack() {
+        Some(stack) if report.state.follow(stack).is_some() => format!("ctl stack sync {stack} --force"),
+        Some(_) => "ctl deploy".to_owned(),
+        None => format!("ctl service update --force {name}"),
+    };
+    report.add(Finding {
+        summary: format!(
+            "service {name} was changed after the backup: its tasks run on, but new ones would be of the older release; \
+             deploy the release that you want"
+        ),
+        command,
+        ..warning("recovery", "service", name)
+    });
+}
+
+/// Says for a day what a volume lacks, and which jobs had worked on that.
+fn check_refill(report: &mut Report<'_>, volume: &Volume, refill: &Refill) {
+    let name = &volume.name;
+    let Some(data_of) = refill.data_of else { return };
+    if report.now.since(refill.at) >= DAY {
+        return;
+    }
+
+    let age = refill.at.since(data_of).as_secs().div_ceil(60);
+    report.add(Finding {
+        severity: Severity::Info,
+        summary: format!("volume {name} lost its host, and went on with data that was {age} min old"),
+        command: format!("ctl volume inspect --cluster {name}"),
+        since: Some(refill.at),
+        ..warning("failover", "volume", name)
+    });
+
+    let state = report.state;
+    for job in state.services_of_stack(owner::stack_of(volume)) {
+        let is_known = report.findings.iter().any(|it| it.check == "recovery" && it.object == job.spec.name);
+        if !is_known && has_run_between(state, job, data_of, refill.at) {
+            let job = &job.spec.name;
+            report.add_incident(
+                Finding {
+                    summary: format!(
+                        "job {job} ran after the backup from which volume {name} came back; if it migrates data, run it again"
+                    ),
+                    command: format!("ctl service update --force {job}"),
+                    ..warning("recovery", "service", job)
+                },
+                refill.at,
+            );
+        }
+    }
+}
+
+fn has_run_between(state: &State, service: &Service, from: Timestamp, until: Timestamp) -> bool {
+    let mut tasks =
+        state.tasks_of_service(&service.id).filter(|task| task.spec_version == service.spec_version);
+    service.spec.schedule.is_none()
+        && tasks.any(|task| task.state == TaskState::Complete && (from..until).contains(&task.since))
+}
