@@ -100,6 +100,12 @@ impl App<'_> {
         let name = self.cluster.nodes[node].name.clone();
         // Restored controllers may not know it.
         programs::output(&mut self.command(&format!("node rm --force --yes {name}")));
+        self.start_without(node, deleted);
+    }
+
+    /// Starts a node that is off, after deleting this part of its data directory, and gives it busybox.
+    pub(crate) fn start_without(&mut self, node: usize, deleted: &str) {
+        let name = self.cluster.nodes[node].name.clone();
         std::fs::remove_dir_all(self.cluster.nodes[node].data().join(deleted)).expect("the node had data");
         self.cluster.nodes[node].power_on(self.lan);
         let archive = self.cluster.root().join("busybox.tar.gz");

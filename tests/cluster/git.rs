@@ -5,6 +5,7 @@ mod ci;
 mod follow;
 mod preview;
 mod pull_requests;
+mod recovery;
 
 use itest::cluster::Cluster;
 use itest::programs::Daemon;

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod away;
+mod clones;
 mod closed;
 mod encrypted;
 mod findings;

@@ -2,6 +2,7 @@
 
 mod absence;
 mod balance;
+mod boot;
 mod clocks;
 mod down;
 mod drain;

@@ -6,6 +6,8 @@
 mod guide;
 mod machine;
 mod node;
+mod outside;
+mod recovery;
 mod release;
 mod remote;
 mod rootless;

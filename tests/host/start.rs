@@ -1,20 +1,16 @@
-//! `docs/start/README.md`, word for word, on two fresh hosts. A third one plays the internet: see [`internet`].
-//!
-//! [`internet`]: ../internet
+//! `docs/start/README.md`, word for word, on two fresh hosts.
 
 use std::fs;
 
 use itest::host::Lan;
 use itest::packages::root;
-use itest::programs::Daemon;
 use itest::registry::Registry;
 
-use crate::machine::{Machine, pack_release};
+use crate::machine::Machine;
+use crate::outside::Internet;
 use crate::transcript;
 
 const MAX_COMMANDS: usize = 10;
-const NAMES: &str =
-    "192.0.2.1 files.example s3.example acme-v02.api.letsencrypt.org\n192.0.2.12 visits.example.com";
 const MIRROR: &str = r#"[registry."docker.io"]
 mirrors = ["192.0.2.1:5000"]
 [registry."192.0.2.1:5000"]
@@ -24,22 +20,15 @@ insecure = "http"
 #[test]
 fn two_empty_servers_get_an_application_with_https_a_backup_and_a_restore() {
     let lan = Lan::new();
-    let dir = itest::scratch();
-    let internet = lan.host("internet");
-    let hub = Registry::start_at(&internet, dir.path(), "192.0.2.1:5000");
+    let internet = Internet::start(&lan);
+    let dir = internet.dir();
+    let hub = Registry::start_at(&internet.host, dir, "192.0.2.1:5000");
     hub.push("library/busybox", "latest", &itest::image::busybox(&["sh"]));
-    pack_release("archive", &dir.path().join("dist"));
-    let mut serve = internet.command(root().join("tests/host/internet"));
-    let _servers = Daemon(serve.arg("192.0.2.12").current_dir(dir.path()).spawn().expect("a script"));
     let [one, two] = Machine::with_ssh(&lan, ["one", "two"]);
     for machine in [&one, &two] {
-        machine.run(&format!("echo '{NAMES}' >> /etc/hosts && ip route add default via 192.0.2.1"));
+        internet.introduce_to(machine);
+        machine.run("echo 192.0.2.12 visits.example.com >> /etc/hosts");
         machine.run(&format!("mkdir /etc/roadstead && echo '{MIRROR}' > /etc/roadstead/registries.toml"));
-        machine.until("curl -fskI https://files.example/install.sh");
-        for certificate in ["ca.crt", "acme.crt"] {
-            machine.copy(&dir.path().join(certificate), "/usr/local/share/ca-certificates");
-        }
-        machine.run("update-ca-certificates");
     }
 
     let page = fs::read_to_string(root().join("docs/start/README.md")).expect("the page");
@@ -60,7 +49,7 @@ fn two_empty_servers_get_an_application_with_https_a_backup_and_a_restore() {
                 }
             }
             Some((_, content)) => {
-                let file = dir.path().join(quoted.last().expect("the text before a file names it"));
+                let file = dir.join(quoted.last().expect("the text before a file names it"));
                 fs::write(&file, content).expect("the test's directory is writable");
                 one.copy(&file, "/root");
             }
@@ -75,7 +64,7 @@ fn two_empty_servers_get_an_application_with_https_a_backup_and_a_restore() {
     two.run("roadstead-agent -V && roadstead-controller -V && agent -V && controller -V && ctl -V");
     two.run(". /usr/local/share/bash-completion/completions/roadstead && complete -p roadstead");
     if itest::suite::is_stress() {
-        one.copy(&dir.path().join("dist"), "/root");
+        one.copy(&dir.join("dist"), "/root");
         the_only_manager_is_upgraded_with_autolock(&one);
     }
 }

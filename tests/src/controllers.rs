@@ -88,7 +88,9 @@ impl<'h> Controllers<'h> {
     /// Replaces the first controller by one that is restored with these arguments, and answers what that printed.
     #[track_caller]
     pub fn restore(&mut self, arguments: &[&str]) -> String {
-        self.kill(0, "KILL");
+        if self.children[0].is_some() {
+            self.kill(0, "KILL");
+        }
         std::fs::remove_dir_all(self.data(0)).expect("the controller had data");
         let mut restore = self.hosts[0].command(programs::ours("controller"));
         let restored =

@@ -35,5 +35,6 @@ pub mod stand_ins;
 pub mod trace;
 pub mod trap;
 pub mod user;
+pub mod writer;
 
 pub use testkit::{Scratch, scratch, suite, wait};

@@ -2,6 +2,7 @@
 //! ones and names their folder in `ROADSTEAD_BEFORE`.
 
 mod data;
+mod recovery;
 mod stacks;
 mod volumes;
 

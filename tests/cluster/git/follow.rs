@@ -189,3 +189,33 @@ fn a_webhook_is_timed_beside_a_deploy_by_hand() {
         }
     });
 }
+
+#[test]
+fn a_push_that_would_leave_data_waits_for_a_person() {
+    with_cluster(1, |shell, _| {
+        let _gitea = forge(shell);
+        let push = |volume: &str| {
+            shell.run(&format!(
+                r#"echo "{{services: {{db: {{image: $UP/busybox:1, volumes: ['{volume}:/data']}}}}, volumes: {{{volume}: {{}}}}}}" >shop/compose.yaml; push {volume}"#
+            ));
+        };
+        push("first");
+        shell.run("follow --branch main --interval 1h; ctl exec shop_db.1 busybox touch /data/rows");
+
+        push("second");
+        assert_eq!(shell.fails("ctl stack sync shop", "name: shop_first"), 7);
+        shell.says(LAST_RUN, "waiting second");
+        shell.fails("ctl status", "ctl stack sync shop --leave-data");
+        assert_eq!(shell.run("ctl exec shop_db.1 busybox ls /data"), "rows");
+
+        shell.run("ctl stack sync shop --leave-data");
+        assert_eq!(shell.run("ctl exec shop_db.1 busybox ls /data"), "");
+        shell.says("ctl status --all || true", "no longer mounts volume shop_first");
+        shell.run("ctl volume rename shop_first shop_kept");
+        shell.until("ctl status --all | grep -c 'no longer mounts' || true", "0");
+
+        push("third");
+        shell.fails("ctl stack sync shop --leave-data", "does not wait to leave data");
+        shell.fails("ctl stack sync shop", "the data of volume shop_second");
+    });
+}

@@ -2,10 +2,12 @@
 
 use std::process::Stdio;
 
+use itest::cluster::Cluster;
 use itest::ctl::Ctl;
 use itest::host::{Access::Public, Internet, Lan};
 use itest::node::Node;
-use itest::programs;
+use itest::solo::Solo;
+use itest::{programs, wait};
 
 use super::fleet::{Fleet, all_paths_carry, recovers, serve};
 use crate::scratch;
@@ -35,6 +37,75 @@ fn the_cluster_follows_workers_and_managers_to_new_addresses() {
     fleet.wait_for_output("controller ls", "203.0.113.13");
     all_paths_carry(&fleet, &[0, 1, 2]);
     fleet.wait_for_success("status");
+}
+
+#[test]
+fn a_cluster_that_was_off_for_longer_than_its_certificates_live_comes_back_at_another_address() {
+    programs::need("faketime", "faketime");
+    let internet = Internet::default();
+    let dir = scratch();
+    let sites = [1, 2].map(|number| internet.site(number, Public));
+
+    let clock = dir.path().join("clock").display().to_string();
+    let set_clock = |to: &str| std::fs::write(&clock, to).expect("the test's directory is writable");
+    let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+    let variables = [
+        ("LD_PRELOAD", library.as_str()),
+        ("FAKETIME_TIMESTAMP_FILE", clock.as_str()),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    ];
+    set_clock("-30h");
+    let mut nodes = [0, 1].map(|number| {
+        let name = format!("n{number}");
+        Solo::start_among(&sites[number].host, &dir.path().join(&name), &["--name", &name], &variables)
+    });
+
+    nodes[0].run("cluster init");
+    let admin = Ctl::new(&sites[0].host, nodes[0].root());
+    nodes[1].run(&format!(
+        "cluster join --token {} {}",
+        admin.run("cluster token").trim(),
+        sites[0].host.address()
+    ));
+
+    nodes.iter_mut().for_each(Solo::stop);
+    set_clock("+0");
+    internet.renumber(&sites[0], 11);
+    nodes.iter_mut().for_each(Solo::start_again);
+
+    for node in &nodes {
+        wait::until_true("it has a session", || {
+            node.json(&["info"]).to_string().contains("\"session\":true")
+        });
+    }
+    admin.wait_for_nodes(2);
+}
+
+#[test]
+fn a_bundle_and_the_status_of_a_worker_lead_to_the_cluster() {
+    let lan = Lan::new();
+    let dir = scratch();
+    let hosts = lan.hosts(2);
+    let fleet = Fleet::start(&hosts, dir.path());
+
+    let config =
+        fleet.run(&format!("user create dora --role viewer --out {}", dir.path().join("dora").display()));
+    let mut elsewhere = fleet.nodes[1].command(&["node", "ls"]);
+    programs::succeed(elsewhere.env("ROADSTEAD_CONFIG", config.trim()));
+
+    let (_, said) = fleet.nodes[1].refused(&["status"]);
+    assert!(said.contains("node n1") && !said.contains("cluster init"), "{said}");
+}
+
+#[test]
+fn a_node_beside_a_controller_of_its_own_is_not_promoted() {
+    let lan = Lan::new();
+    let dir = scratch();
+    let hosts = lan.hosts(1);
+    let cluster = Cluster::builder(&hosts, dir.path()).start();
+
+    let (_, said) = cluster.refused(&["node", "promote", "n0"]);
+    assert!(said.contains("ctl controller rm 1"), "{said}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod faults;
 mod files;
 mod judge;
 mod losses;
+mod recoveries;
 mod steps;
 mod surroundings;
 

@@ -57,7 +57,7 @@ fn a_power_cut_loses_only_what_is_newer_than_the_copy() {
                 app.wait_for(names[index], "it is elsewhere", |row| {
                     row["node"].as_str().is_some_and(|node| node != format!("n{lost}"))
                 });
-                writer.verify(app, is_hit[index].then_some(since[index]));
+                writer.verify(app.laptop.host, is_hit[index].then_some(since[index]));
             }
             app.cluster.nodes[lost].power_on(app.lan);
             app.cluster.wait_for_nodes(3);

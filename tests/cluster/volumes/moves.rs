@@ -26,7 +26,9 @@ fn databases_keep_every_acknowledged_write_from_node_to_node() {
                 app.ctl(&format!("volume move {name} --to {to}"));
                 assert_eq!(app.runs_on(name), to);
             }
-            writers.iter().for_each(|writer| writer.verify(app, None));
+            for writer in &writers {
+                writer.verify(app.laptop.host, None);
+            }
         }
         assert_eq!(
             app.ctl("volume ls --quiet --filter name=app_postgres")

@@ -105,7 +105,9 @@ fn recover(nodes: usize, databases: bool) {
         assert_eq!(app.sh("site_web.1", "cat /uploads/file /run/secrets/token; ls /cache"), "photo\nsesame");
         assert_eq!(certificate(app), served);
         app.ctl("image pull --node n0 registry.test/tools:1");
-        writers.iter().flatten().for_each(|writer| writer.verify(app, Some(backed_up)));
+        for writer in writers.iter().flatten() {
+            writer.verify(app.laptop.host, Some(backed_up));
+        }
 
         std::fs::remove_dir_all(app.root().join("store/shop/site_web.1.uploads/index"))
             .expect("it has backups");

@@ -1,24 +1,11 @@
-//! PostgreSQL and Redis from the zoo, and a client for each that remembers every write that was acknowledged.
+//! PostgreSQL and Redis from the zoo, each with a [`Writer`].
 
-use std::collections::BTreeSet;
-use std::io;
-use std::net::SocketAddr;
 use std::process::Command;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-use itest::databases::{postgres, redis};
-use itest::node::Node;
-use itest::{programs, wait};
-use parking_lot::Mutex;
+use itest::programs;
+use itest::writer::{Database, Writer};
 
-use super::{App, TIMEOUT};
-
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Database {
-    Postgres,
-    Redis,
-}
+use super::App;
 
 /// Deploys both, with these definitions of their volumes `app_postgres` and `app_redis`.
 pub(super) fn deploy(app: &App<'_>, postgres: &str, redis: &str) -> [Writer; 2] {
@@ -64,92 +51,8 @@ volumes:
   redis: {redis}
 "
     ));
-    [Database::Postgres, Database::Redis].map(|database| Writer::start(app, database))
-}
-
-impl Database {
-    fn port(self) -> u16 {
-        match self {
-            Self::Postgres => 5432,
-            Self::Redis => 6379,
-        }
-    }
-
-    fn insert(self, address: SocketAddr, id: u32) -> io::Result<Vec<String>> {
-        match self {
-            Self::Postgres => postgres(
-                address,
-                &format!("create table if not exists t (id int); insert into t values ({id})"),
-            ),
-            Self::Redis => redis(address, &format!("rpush t {id}")),
-        }
-    }
-
-    fn read(self, address: SocketAddr) -> io::Result<Vec<String>> {
-        match self {
-            Self::Postgres => postgres(address, "select id from t"),
-            Self::Redis => redis(address, "lrange t 0 -1"),
-        }
-    }
-}
-
-/// Writes through each node in turn, until it is dropped.
-pub(super) struct Writer {
-    database: Database,
-    nodes: Vec<SocketAddr>,
-    /// With when it was.
-    acknowledged: Arc<Mutex<Vec<(u32, Instant)>>>,
-}
-
-impl Writer {
-    fn start(app: &App<'_>, database: Database) -> Self {
-        let address = |node: &Node<'_>| {
-            format!("{}:{}", node.host.address(), database.port()).parse().expect("an address")
-        };
-        let writer = Self {
-            database,
-            nodes: app.cluster.nodes.iter().map(address).collect(),
-            acknowledged: Arc::default(),
-        };
-        let nodes = writer.nodes.clone();
-        let acknowledged = Arc::downgrade(&writer.acknowledged);
-        app.laptop.host.spawn(move || {
-            for (id, node) in (1..).zip(nodes.iter().cycle()) {
-                let outcome = database.insert(*node, id);
-                let Some(acknowledged) = acknowledged.upgrade() else { return };
-                acknowledged.lock().extend(outcome.ok().map(|_| (id, Instant::now())));
-                std::thread::sleep(Duration::from_millis(100));
-            }
-        });
-        writer.verify(app, None);
-        writer
-    }
-
-    /// Waits for a new write, and then looks for all that were acknowledged. Those after `may_lose` may be missing, and are
-    /// forgotten then.
-    #[track_caller]
-    pub(super) fn verify(&self, app: &App<'_>, may_lose: Option<Instant>) {
-        let database = self.database;
-        let before = self.acknowledged.lock().len();
-        wait::until(&format!("{database:?} takes writes"), TIMEOUT, || {
-            (self.acknowledged.lock().len() > before).then_some(()).ok_or_else(String::new)
-        });
-        let acknowledged = self.acknowledged.lock().clone();
-        let found: BTreeSet<u32> = wait::until("it can be read", TIMEOUT, || {
-            let nodes = self.nodes.clone();
-            let rows =
-                app.laptop.host.spawn(move || nodes.iter().find_map(|node| database.read(*node).ok())).join();
-            Ok(rows
-                .expect("it does not panic")
-                .ok_or("no node answers")?
-                .iter()
-                .flat_map(|id| id.parse())
-                .collect())
-        });
-        let lost: Vec<(u32, Instant)> =
-            acknowledged.into_iter().filter(|(id, _)| !found.contains(id)).collect();
-        let is_allowed = |(_, at): &(u32, Instant)| may_lose.is_some_and(|since| *at >= since);
-        assert!(lost.iter().all(is_allowed), "{database:?} has acknowledged, and lost: {lost:?}");
-        self.acknowledged.lock().retain(|write| !lost.contains(write));
-    }
+    [(Database::Postgres, 5432), (Database::Redis, 6379)].map(|(database, port)| {
+        let nodes: Vec<&str> = app.cluster.nodes.iter().map(|node| node.host.address()).collect();
+        Writer::start(app.laptop.host, database, port, &nodes)
+    })
 }

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use itest::host::Host;
+
 use super::Drill;
 
 /// Each row, with the time at which it was acknowledged.
@@ -37,6 +39,12 @@ fn request(routers: &[SocketAddr], stack: &str) -> io::Result<Answer> {
         true => Ok(Answer { row, rows: parse(&text), has_rival: text.contains("rival") }),
         false => Err(io::Error::other(text.lines().next().unwrap_or_default())),
     }
+}
+
+/// Asks the router at an IP address, which may be another cluster's.
+pub(super) fn ask_at(client: &Host, router: &str, stack: &'static str) -> io::Result<Answer> {
+    let router = format!("{router}:80").parse().expect("an address");
+    client.spawn(move || request(&[router], stack)).join().expect("the client does not panic")
 }
 
 impl Drill<'_, '_> {

@@ -11,8 +11,8 @@ const READ_ONLY_VERBS: &str = "can completion dashboard df diff docker-env du ev
 /// A reason, and the commands that it holds for.
 const LEFT_OUT: [(&str, &str); 13] = [
     (
-        "they have a node run `deploy`, which the drill gives itself",
-        "stack follow, stack sync, stack unfollow",
+        "it makes a second cluster of a rehearsal, whose backups the first one warns of for days",
+        "cluster take-over",
     ),
     ("they only read", "cluster root, image verify, import swarm, stack config"),
     (
@@ -25,7 +25,7 @@ const LEFT_OUT: [(&str, &str); 13] = [
     ("they are other names of `run` and `exec`", "container exec, container run"),
     (
         "they install programs on a host; the drill starts and reinstalls its nodes itself",
-        "cluster init, cluster join, cluster leave, cluster upgrade, dev, node add",
+        "cluster upgrade, dev, node add",
     ),
     (
         "they need several controllers, which the simulator has",

@@ -139,6 +139,16 @@ pub(super) const STEPS: &[Step] = &[
     risks("reinstall", 3, &["node rm", "volume failover", "image import", "cluster token"], |drill| {
         drill.reinstall();
     }),
+    risks("recovery", 4, &[], |drill| drill.recover_from_destination()),
+    risks("rehearsal", 2, &["cluster init", "cluster join", "cluster leave"], |drill| drill.rehearse()),
+    risks("start-check", 2, &[], |drill| {
+        drill.give(&[
+            "backup verify --start STACK",
+            "backup create --stack STACK",
+            "backup verify --start STACK",
+        ]);
+    }),
+    risks("follow", 2, &["stack follow", "stack sync", "stack unfollow"], |drill| drill.follow_git()),
     risks("rejoin", 1, &[], |drill| {
         let node = drill.any_holder();
         drill.join_again(node, "identity");
