@@ -97,8 +97,7 @@ fn run(mut config: Config, matches: &ArgMatches) -> anyhow::Result<()> {
         Some(rootless::enter(&config).map_err(refused)?)
     };
     agent_engine::oom::protect_agent();
-    // One provider for everybody in the process. It is set only here, so it cannot be set yet.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls_provider::install();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -27,7 +27,7 @@ export const ctl = (line, ...rest) =>
   execFileSync(process.env.CTL, [...line.split(" "), ...rest], { encoding: "utf8", stdio: "pipe" });
 
 export async function until(what, holds) {
-  for (const deadline = Date.now() + TIMEOUT_MS; !(await holds()); ) {
+  for (const deadline = Date.now() + TIMEOUT_MS; !(await holds());) {
     assert(Date.now() < deadline, `timeout: ${what}`);
     await new Promise((resolve) => setTimeout(resolve, 200));
   }

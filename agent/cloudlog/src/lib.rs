@@ -227,8 +227,7 @@ fn required(name: &'static str) -> Wrong {
 }
 
 fn client() -> ClientBuilder {
-    // An error says that a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls_provider::install();
     Client::builder().user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION"))).timeout(TIMEOUT)
 }
 

@@ -73,8 +73,7 @@ pub fn host(address: &str) -> Option<String> {
 }
 
 fn client(plain: bool) -> reqwest::Result<Client> {
-    // An error says that a provider was installed before, by whoever else uses TLS in this process.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls_provider::install();
     let builder = Client::builder()
         .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(CONNECT)

@@ -38,7 +38,7 @@ const HEAD_START: Duration = Duration::from_millis(250);
 
 /// The cryptography that everything here uses.
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(tls_provider::ring())
 }
 
 /// Why there is no connection.

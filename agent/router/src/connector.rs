@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock, Weak};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -64,7 +64,7 @@ impl Connector {
         let given: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(tls.ca.as_bytes()).collect();
         let given = given.ok().filter(|given| given.is_empty() == tls.ca.is_empty());
         let given = given.ok_or("the CA of the tasks is not a certificate in PEM format")?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(tls_provider::ring());
         let verifier = Verifier {
             roots: (!tls.skip_verify)
                 .then(|| if given.is_empty() { HOST_ROOTS.clone() } else { roots(given.clone()) }),

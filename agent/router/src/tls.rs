@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use rustls::crypto::ring;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
@@ -18,12 +17,12 @@ pub(crate) const ACME: &[u8] = b"acme-tls/1";
 /// One acceptor lasts for the life of the process, so sessions can be resumed across configurations.
 pub(crate) fn acceptor(table: Arc<Current>) -> Result<TlsAcceptor, rustls::Error> {
     let nameless = self_signed().map_err(rustls::Error::General)?;
-    let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(tls_provider::ring()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Resolver { table, nameless }));
     config.alpn_protocols = [b"h2", &b"http/1.1"[..], b"http/1.0", ACME].map(<[u8]>::to_vec).into();
-    config.ticketer = ring::Ticketer::new()?;
+    config.ticketer = rustls::crypto::ring::Ticketer::new()?;
     Ok(Arc::new(config).into())
 }
 

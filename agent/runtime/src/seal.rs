@@ -5,7 +5,6 @@
 //! So before a container is made or entered this program executes itself anew from a read-only copy of the mount
 //! it lies on, which is in no namespace and cannot be made writable again.
 
-use std::convert::Infallible;
 use std::ffi::CString;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -52,8 +51,8 @@ pub fn sealed_again() -> io::Result<()> {
     }
     // Debian 11's kernel does not find a program by its descriptor alone.
     let by_name = CString::new(format!("/proc/self/fd/{}", copy.as_raw_fd()))?;
-    let _: Infallible = nix::unistd::execve(&by_name, &arguments, &environment)?;
-    Ok(())
+    let Err(error) = nix::unistd::execve(&by_name, &arguments, &environment);
+    Err(error.into())
 }
 
 /// Does `work` in a mount namespace of its own, and comes back. Before Linux 5.12 a mount can only be changed while it is attached.

@@ -59,8 +59,8 @@ pub async fn running(directories: &[PathBuf]) -> Vec<Plugin> {
 
 impl Plugin {
     async fn post(&self, method: &str, body: Value, timeout: Duration) -> Result<Value, String> {
-        // The client needs one even for plain HTTP. An error means that there is one.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        // The client needs one even for plain HTTP.
+        tls_provider::install();
         let builder = reqwest::Client::builder().no_proxy().tls_certs_only([]).timeout(timeout);
         let (builder, host) = match self.address.split_once("://") {
             Some(("unix", path)) => (builder.unix_socket(PathBuf::from(path)), "plugin"),

@@ -25,7 +25,7 @@ impl SharedIds {
     /// Ids from the system's random source.
     pub fn random() -> Result<Self, RandomError> {
         let mut seed = [0; 8];
-        let random = rustls::crypto::ring::default_provider().secure_random;
+        let random = tls_provider::ring().secure_random;
         random.fill(&mut seed).map_err(|_| RandomError)?;
         Ok(Self::new(u64::from_le_bytes(seed)))
     }

@@ -61,7 +61,7 @@ pub fn seal(saved: &Saved, passphrase: &str) -> Result<Vec<u8>, BackupError> {
         return Err(BackupError::Short);
     }
     let mut open = [0; SALT + NONCE_LEN];
-    let random = rustls::crypto::ring::default_provider().secure_random;
+    let random = tls_provider::ring().secure_random;
     random.fill(&mut open).map_err(|_| BackupError::Random)?;
     let mut text = serde_json::to_vec(saved)?;
     let (key, nonce) = key(&open, passphrase).ok_or(BackupError::Random)?;

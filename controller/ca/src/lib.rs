@@ -230,7 +230,7 @@ impl Ca {
 
     /// Makes a join token that pins this root.
     pub fn make_token(&self) -> Result<JoinToken, CaError> {
-        JoinToken::make(&self.root_der(), rustls::crypto::ring::default_provider().secure_random)
+        JoinToken::make(&self.root_der(), tls_provider::ring().secure_random)
     }
 
     /// The root that signs new certificates.
@@ -276,7 +276,7 @@ fn set_validity(params: &mut CertificateParams, from: SystemTime, to: SystemTime
 /// 25 characters of base 36, as all ids of a cluster are.
 fn random_id() -> Result<String, CaError> {
     let mut bytes = [0; 16];
-    let random = rustls::crypto::ring::default_provider().secure_random;
+    let random = tls_provider::ring().secure_random;
     random.fill(&mut bytes).map_err(|_| CaError::Random)?;
     let mut number = u128::from_be_bytes(bytes);
     let mut id = String::with_capacity(ID_LENGTH);

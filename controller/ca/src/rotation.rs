@@ -134,7 +134,7 @@ mod tests {
         use rustls::client::danger::ServerCertVerifier as _;
         let mut store = rustls::RootCertStore::empty();
         roots.iter().for_each(|root| store.add(root.clone()).unwrap());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(tls_provider::ring());
         let verifier = rustls::client::WebPkiServerVerifier::builder_with_provider(Arc::new(store), provider);
         let name = "node.roadstead".try_into().unwrap();
         let now = rustls::pki_types::UnixTime::now();

@@ -21,7 +21,7 @@ impl SealingKey {
     /// A new one.
     pub(super) fn random() -> Result<Self, CaError> {
         let mut bytes = [0; 32];
-        let random = rustls::crypto::ring::default_provider().secure_random;
+        let random = tls_provider::ring().secure_random;
         random.fill(&mut bytes).map_err(|_| CaError::Random)?;
         Self::new(bytes).ok_or(CaError::Seal)
     }
@@ -53,7 +53,7 @@ impl SealingKey {
     /// Encrypts `plain` for a purpose.
     pub(super) fn seal(&self, purpose: &str, plain: &[u8]) -> Result<String, CaError> {
         let mut nonce = [0; NONCE_LEN];
-        let random = rustls::crypto::ring::default_provider().secure_random;
+        let random = tls_provider::ring().secure_random;
         random.fill(&mut nonce).map_err(|_| CaError::Random)?;
         let mut text = plain.to_vec();
         let unique = Nonce::assume_unique_for_key(nonce);

@@ -51,7 +51,7 @@ pub enum TlsError {
 
 /// The TLS settings for incoming connections.
 pub fn server_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(tls_provider::ring());
     let trust = Arc::new(Trust::new(ca, Arc::clone(&provider)));
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
@@ -65,7 +65,7 @@ pub fn server_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ServerConf
 
 /// The TLS settings for outgoing connections, with the controller's client certificate.
 pub fn client_config(ca: &Ca, own: Arc<OwnCertificate>) -> Result<Arc<ClientConfig>, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(tls_provider::ring());
     let trust = Trust::new(ca, Arc::clone(&provider));
     client_config_with(provider, trust, own)
 }
@@ -76,7 +76,7 @@ pub fn client_config_for_absent_nodes(
     ca: &Ca,
     own: Arc<OwnCertificate>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(tls_provider::ring());
     let trust = Trust::new(ca, Arc::clone(&provider)).with_absent_nodes();
     client_config_with(provider, trust, own)
 }

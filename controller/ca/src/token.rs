@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     fn token() -> JoinToken {
-        JoinToken::make(b"root", rustls::crypto::ring::default_provider().secure_random).unwrap()
+        JoinToken::make(b"root", tls_provider::ring().secure_random).unwrap()
     }
 
     #[test]

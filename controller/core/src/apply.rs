@@ -38,6 +38,7 @@ pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
 ///
 /// # Errors
 /// Why the command was refused; nothing has changed then.
+#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Refusal> {
     match command {
         Command::Bootstrap { cluster_id, root_der, at } => {

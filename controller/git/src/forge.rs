@@ -91,8 +91,7 @@ fn unreachable(error: &(dyn std::error::Error + 'static)) -> ForgeError {
 
 impl Client {
     pub(crate) fn new(forge: &Forge, ca: &str, token: &str) -> Result<Self, ForgeError> {
-        // reqwest takes the process's provider. An error means that there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tls_provider::install();
         let mut builder = reqwest::Client::builder()
             .user_agent("roadstead")
             .timeout(TIMEOUT)

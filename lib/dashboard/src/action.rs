@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::{Code, Status};
 
 use crate::access::{self, Role};
@@ -103,9 +103,9 @@ struct Plan {
     /// The name of the object, if the address has only its ID.
     subject: Option<String>,
     /// Fields, each of which sets the parameter of its name.
-    input: Markup,
+    input: Html,
     summary: String,
-    details: Markup,
+    details: Html,
     command: String,
     is_destructive: bool,
     /// What the plan assumes about the object. If that differs when it is applied, it is refused.
@@ -147,12 +147,12 @@ impl Action {
     }
 
     /// A button that opens the plan. `stack` is the object's, or empty.
-    pub(crate) fn button(&self, view: &View, name: &str, stack: &str) -> Markup {
+    pub(crate) fn button(&self, view: &View, name: &str, stack: &str) -> Html {
         self.button_with(view, name, stack, "value", "")
     }
 
     /// The same with one more parameter.
-    pub(crate) fn button_with(&self, view: &View, name: &str, stack: &str, key: &str, value: &str) -> Markup {
+    pub(crate) fn button_with(&self, view: &View, name: &str, stack: &str, key: &str, value: &str) -> Html {
         let url = Url::object("plan", self.id).with("name", name).with(key, value);
         match self.refusal(view, &url, stack) {
             Some(reason) => ui::disabled(self.label, &reason),
@@ -167,7 +167,7 @@ fn find(view: &View) -> Result<&'static Action> {
         .ok_or_else(|| Status::not_found("there is no such action"))
 }
 
-pub(crate) async fn dialog(view: &View) -> Markup {
+pub(crate) async fn dialog(view: &View) -> Html {
     let action = match find(view) {
         Ok(action) => action,
         Err(status) => return ui::error(&status),
@@ -192,7 +192,7 @@ pub(crate) async fn dialog(view: &View) -> Markup {
             }
             p #failure.notice.bad role="alert" {}
             footer {
-                button #cancel type="button" autofocus[plan.input.0.is_empty()] { "Cancel" }
+                button #cancel type="button" autofocus[crate::ui::is_blank(&plan.input)] { "Cancel" }
                 @match &step {
                     Ok(Step::Call(_)) => button #confirm.danger[plan.is_destructive] data-apply=(apply) {
                         (action.label)

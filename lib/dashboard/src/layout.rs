@@ -1,6 +1,6 @@
 //! What surrounds every page: the document, the navigation and the heading.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::access::{self, Role};
 use crate::page::Page;
@@ -48,7 +48,7 @@ const HOST: &[Section] = &[
 ];
 
 /// A document without navigation.
-pub(crate) fn bare(title: &str, script: &str, body: &Markup) -> Markup {
+pub(crate) fn bare(title: &str, script: &str, body: &Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -66,7 +66,7 @@ pub(crate) fn bare(title: &str, script: &str, body: &Markup) -> Markup {
     }
 }
 
-pub(crate) fn login(site: &Site, providers: &[String], refusal: &str) -> Markup {
+pub(crate) fn login(site: &Site, providers: &[String], refusal: &str) -> Html {
     bare(
         "Log in",
         "login.js",
@@ -88,7 +88,7 @@ pub(crate) fn login(site: &Site, providers: &[String], refusal: &str) -> Markup 
     )
 }
 
-pub(crate) fn document(view: &View, page: Page) -> Markup {
+pub(crate) fn document(view: &View, page: Page) -> Html {
     let title = format!("{} · {}", page.title, view.connection.name);
     let mut parts = parts(view, page).into_iter();
     bare(
@@ -134,7 +134,7 @@ fn host_sections(view: &View) -> &'static [Section] {
 }
 
 /// The pieces of a page that are replaced separately; the first is the navigation.
-pub(crate) fn parts(view: &View, page: Page) -> Vec<Markup> {
+pub(crate) fn parts(view: &View, page: Page) -> Vec<Html> {
     let current = match view.url.section.as_str() {
         "runs" => "stacks",
         "tasks" => "services",
@@ -167,7 +167,7 @@ pub(crate) fn parts(view: &View, page: Page) -> Vec<Markup> {
     [navigation(view, current, node), heading].into_iter().chain(page.parts).collect()
 }
 
-fn navigation(view: &View, current: &str, node: &str) -> Markup {
+fn navigation(view: &View, current: &str, node: &str) -> Html {
     let problems = ui::finding::problems(view).count();
     let link = |section: &Section, node: &str| {
         html! {

@@ -72,7 +72,7 @@ async fn render(connection: Connection, url: Url, updates: mpsc::Sender<Update>)
                     followers.spawn(log::follow(query, updates.clone()));
                     follows_log = true;
                 }
-                let parts: Vec<String> = layout::parts(&view, page).into_iter().map(|part| part.0).collect();
+                let parts: Vec<String> = layout::parts(&view, page).into_iter().map(String::from).collect();
                 let changed =
                     parts.iter().enumerate().filter(|(index, part)| shown.get(*index) != Some(part));
                 let changed = changed.map(|(index, part)| (index, part.clone())).collect();

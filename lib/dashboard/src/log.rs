@@ -209,7 +209,7 @@ impl Reader {
         let mut lines = String::new();
         for response in self.lines.drain(..) {
             self.sent_ns = self.sent_ns.max(response.line.as_ref().map(|line| line.time_ns));
-            lines += &line::render(&response, &self.query, self.pattern.as_ref()).0;
+            lines += &line::render(&response, &self.query, self.pattern.as_ref()).into_string();
         }
         let notice = Vec::from_iter(self.notices.clone()).join("\n");
         // Without a receiver this task is about to be aborted.

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use container_spec::task::STACK_LABEL;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::{self, Service, ServiceSpec, Task, TaskState};
 
 use crate::{format, ui};
@@ -30,7 +30,7 @@ pub(crate) fn has_canary(service: &Service) -> bool {
     service.update_status.as_ref().is_some_and(|update| update.canary_replicas > 0)
 }
 
-pub(crate) fn differences(differences: &[v1::StackDifference]) -> Markup {
+pub(crate) fn differences(differences: &[v1::StackDifference]) -> Html {
     html! {
         ul.differences {
             @for it in differences {

@@ -24,7 +24,7 @@ mod volumes;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use tonic::{Code, Status};
 
 use crate::view::{View, is_outage};
@@ -37,10 +37,10 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 pub(crate) struct Page {
     pub(crate) title: String,
     /// Beside the title.
-    pub(crate) state: Markup,
+    pub(crate) state: Html,
     /// Buttons and filters, opposite the title.
-    pub(crate) controls: Markup,
-    pub(crate) parts: Vec<Markup>,
+    pub(crate) controls: Html,
+    pub(crate) parts: Vec<Html>,
     /// What fills the element `#log`.
     pub(crate) log: Option<log::Query>,
     /// Of a page about one host: its node, or an empty name for the agent that is reached directly.
@@ -48,12 +48,12 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    fn new(title: &str, controls: Markup, parts: Vec<Markup>) -> Self {
+    fn new(title: &str, controls: Html, parts: Vec<Html>) -> Self {
         Self { title: title.to_owned(), controls, parts, ..Self::default() }
     }
 
-    fn with_state(self, state: impl maud::Render) -> Self {
-        Self { state: state.render(), ..self }
+    fn with_state(self, state: impl maud::ToHtml) -> Self {
+        Self { state: state.to_html(), ..self }
     }
 }
 

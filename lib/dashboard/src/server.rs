@@ -51,7 +51,7 @@ impl App {
     }
 
     fn login_page(&self, refusal: &str) -> Html<String> {
-        Html(layout::login(&self.site, &self.sessions.providers(), refusal).0)
+        Html(layout::login(&self.site, &self.sessions.providers(), refusal).into_string())
     }
 
     fn is_https(&self) -> bool {
@@ -172,11 +172,11 @@ async fn show(visitor: Visitor) -> impl IntoResponse {
         Err(tonic::Code::InvalidArgument) => StatusCode::BAD_REQUEST,
         Err(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
-    (code, Html(layout::document(&view, page.unwrap_or_else(|status| page::failure(&status))).0))
+    (code, Html(layout::document(&view, page.unwrap_or_else(|status| page::failure(&status))).into_string()))
 }
 
 async fn plan(visitor: Visitor) -> Html<String> {
-    Html(action::dialog(&visitor.view().await).await.0)
+    Html(action::dialog(&visitor.view().await).await.into_string())
 }
 
 async fn apply(visitor: Visitor, body: Result<bytes::Bytes, BytesRejection>) -> impl IntoResponse {
@@ -196,7 +196,10 @@ async fn download(visitor: Visitor) -> impl IntoResponse {
 async fn terminal_page(visitor: Visitor) -> impl IntoResponse {
     // xterm.js writes style elements.
     let policy = format!("{POLICY}; style-src 'self' 'unsafe-inline'");
-    ([(header::CONTENT_SECURITY_POLICY, policy)], Html(terminal::page(&visitor.view().await).await.0))
+    (
+        [(header::CONTENT_SECURITY_POLICY, policy)],
+        Html(terminal::page(&visitor.view().await).await.into_string()),
+    )
 }
 
 /// The WebSocket of the page that the parameter `page` names. It ends when the cookie stops being valid.

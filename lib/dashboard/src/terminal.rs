@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::ws::{Message, WebSocket};
 use futures::{SinkExt as _, StreamExt as _};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::exec_client::ExecClient;
 use proto::v1::exec_session_request::Message as Input;
 use proto::v1::exec_session_response::Message as Output;
@@ -17,7 +17,7 @@ use crate::{Connection, Result, assets, layout, ui};
 
 const SIGHUP: i32 = 1;
 
-pub(crate) async fn page(view: &View) -> Markup {
+pub(crate) async fn page(view: &View) -> Html {
     let found = view.container(view.url.get("node"), &view.url.object).await;
     let name =
         found.ok().and_then(|found| found.container).map_or_else(|| view.url.object.clone(), |it| it.name);

@@ -6,7 +6,7 @@ pub(crate) mod list;
 pub(crate) mod range;
 pub(crate) mod usage;
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 use tonic::{Code, Status};
 
 use crate::url::Url;
@@ -26,9 +26,9 @@ pub(crate) enum Tone {
     Bad,
 }
 
-impl Render for Tone {
-    fn render_to(&self, class: &mut String) {
-        class.push_str(match self {
+impl ToHtml for Tone {
+    fn append_html_to(&self, class: &mut Output) {
+        class.push(match self {
             Self::Idle => "idle",
             Self::Good => "good",
             Self::Busy => "busy",
@@ -51,10 +51,15 @@ impl Tone {
     }
 }
 
-impl Render for Badge {
-    fn render(&self) -> Markup {
-        html! { span.badge.(self.tone) { (self.text) } }
+impl ToHtml for Badge {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! { span.badge.(self.tone) { (self.text) } });
     }
+}
+
+/// Whether it has neither text nor elements.
+pub(crate) fn is_blank(html: &Html) -> bool {
+    html.clone().into_string().is_empty()
 }
 
 /// The class of the colour that a name always gets. Neighbouring slots get different ones.
@@ -73,16 +78,16 @@ pub(crate) fn reason(status: &Status) -> String {
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).chain(['.']).collect()
 }
 
-pub(crate) fn error(status: &Status) -> Markup {
+pub(crate) fn error(status: &Status) -> Html {
     html! { p.notice.bad { (reason(status)) } }
 }
 
-pub(crate) fn warnings(warnings: &[String]) -> Markup {
+pub(crate) fn warnings(warnings: &[String]) -> Html {
     html! { @for warning in warnings { p.notice.warn { (reason(&Status::unknown(warning))) } } }
 }
 
 /// A button that does nothing. It can be focused, so that its reason can be read.
-pub(crate) fn disabled(label: &str, reason: &str) -> Markup {
+pub(crate) fn disabled(label: &str, reason: &str) -> Html {
     html! { button aria-disabled="true" title=(reason) { (label) } }
 }
 
@@ -92,7 +97,7 @@ fn is_denied<T>(result: &Result<T>) -> bool {
 
 /// A box with a heading and something beside that. If its content failed, it says why; if the user may not see
 /// that, it is left out.
-pub(crate) fn panel(title: &str, beside: impl Render, content: Result<Markup>) -> Markup {
+pub(crate) fn panel(title: &str, beside: impl ToHtml, content: Result<Html>) -> Html {
     if is_denied(&content) {
         return html! {};
     }
@@ -105,40 +110,40 @@ pub(crate) fn panel(title: &str, beside: impl Render, content: Result<Markup>) -
 }
 
 /// Says that there is nothing, and which command would change that.
-pub(crate) fn empty(text: &str, next_command: &str) -> Markup {
+pub(crate) fn empty(text: &str, next_command: &str) -> Html {
     html! { .empty { p { (text) } (command(next_command)) } }
 }
 
 /// A command line that a click copies.
-pub(crate) fn command(line: &str) -> Markup {
+pub(crate) fn command(line: &str) -> Html {
     html! { @if !line.is_empty() { button.command type="button" title="Copy" { (line) } } }
 }
 
 /// A time, which the script shows in the browser's time zone: `relative`, `exact` or `precise`.
-pub(crate) fn time(ms: u64, style: &str) -> Markup {
+pub(crate) fn time(ms: u64, style: &str) -> Html {
     let text = format::timestamp(ms);
     html! { @if ms == 0 { (unknown()) } @else { time datetime=(text) data-style=(style) { (text) } } }
 }
 
-pub(crate) fn ago(ms: u64) -> Markup {
+pub(crate) fn ago(ms: u64) -> Html {
     time(ms, "relative")
 }
 
-pub(crate) fn unknown() -> Markup {
+pub(crate) fn unknown() -> Html {
     html! { span.muted { "–" } }
 }
 
-pub(crate) fn figure(value: Option<f64>, unit: fn(f64) -> String) -> Markup {
-    value.map_or_else(unknown, |value| unit(value).render())
+pub(crate) fn figure(value: Option<f64>, unit: fn(f64) -> String) -> Html {
+    value.map_or_else(unknown, |value| unit(value).to_html())
 }
 
 /// A link to an object of the cluster; nothing for an empty name.
-pub(crate) fn link(section: &str, name: &str) -> Markup {
+pub(crate) fn link(section: &str, name: &str) -> Html {
     html! { @if !name.is_empty() { a href=(Url::object(section, name)) { (name) } } }
 }
 
 /// The first few of a list, side by side.
-pub(crate) fn few(items: impl IntoIterator<Item = Markup>) -> Markup {
+pub(crate) fn few(items: impl IntoIterator<Item = Html>) -> Html {
     let items = Vec::from_iter(items);
     html! {
         @if !items.is_empty() {
@@ -150,28 +155,28 @@ pub(crate) fn few(items: impl IntoIterator<Item = Markup>) -> Markup {
     }
 }
 
-pub(crate) fn links(section: &str, names: &[String]) -> Markup {
+pub(crate) fn links(section: &str, names: &[String]) -> Html {
     few(names.iter().map(|name| link(section, name)))
 }
 
 /// A link that leaves the dashboard.
-pub(crate) fn external(is_https: bool, address: &str, label: &str) -> Markup {
+pub(crate) fn external(is_https: bool, address: &str, label: &str) -> Html {
     let scheme = if is_https { "https" } else { "http" };
     html! { a.external href={ (scheme) "://" (address) } target="_blank" rel="noreferrer" { (label) } }
 }
 
 /// An entry of a `dl`; nothing for an empty value.
-pub(crate) fn fact(name: &str, value: impl Render) -> Markup {
-    let value = value.render();
-    html! { @if !value.0.is_empty() { div { dt { (name) } dd { (value) } } } }
+pub(crate) fn fact(name: &str, value: impl ToHtml) -> Html {
+    let value = value.to_html();
+    html! { @if !is_blank(&value) { div { dt { (name) } dd { (value) } } } }
 }
 
 /// Lines in a fixed-width font.
-pub(crate) fn lines(lines: impl IntoIterator<Item = String>) -> Markup {
+pub(crate) fn lines(lines: impl IntoIterator<Item = String>) -> Html {
     html! { @for line in lines.into_iter().filter(|it| !it.is_empty()) { .mono { (format::truncate(&line, 1024)) } } }
 }
 
-pub(crate) fn labels(labels: &std::collections::HashMap<String, String>) -> Markup {
+pub(crate) fn labels(labels: &std::collections::HashMap<String, String>) -> Html {
     lines(
         labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<std::collections::BTreeSet<_>>(),
     )
@@ -183,7 +188,7 @@ pub(crate) fn masked(variable: &str) -> String {
 }
 
 /// A bar of what is used, with a tick at what is reserved.
-pub(crate) fn meter(used: Option<f64>, reserved: f64, capacity: f64, unit: fn(f64) -> String) -> Markup {
+pub(crate) fn meter(used: Option<f64>, reserved: f64, capacity: f64, unit: fn(f64) -> String) -> Html {
     if capacity <= 0.0 {
         return figure(used, unit);
     }

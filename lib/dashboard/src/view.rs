@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
-use maud::Markup;
+use maud::Html;
 use parking_lot::Mutex;
 use proto::v1::cluster_status_client::ClusterStatusClient;
 use proto::v1::cluster_volumes_client::ClusterVolumesClient;
@@ -37,7 +37,7 @@ pub(crate) struct Memory {
 struct Cached {
     version: u64,
     at: Instant,
-    content: Result<Markup>,
+    content: Result<Html>,
 }
 
 pub(crate) struct View {
@@ -107,8 +107,8 @@ impl View {
         &self,
         version: u64,
         max_age: Duration,
-        render: impl Future<Output = Result<Markup>>,
-    ) -> Result<Markup> {
+        render: impl Future<Output = Result<Html>>,
+    ) -> Result<Html> {
         if let Some(kept) = &*self.memory.cached.lock()
             && kept.version == version
             && kept.at.elapsed() < max_age

@@ -22,7 +22,7 @@ pub struct WrongRoot;
 
 /// Starts the configuration of a TLS 1.3 client that trusts only the root whose DER form has this SHA-256.
 pub fn client(hash: [u8; 32]) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(tls_provider::ring());
     let builder =
         ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13])?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier(hash)))
@@ -30,7 +30,7 @@ pub fn client(hash: [u8; 32]) -> Result<ConfigBuilder<ClientConfig, WantsClientC
 
 /// The verifier of [`client`], for a TLS configuration that a library makes.
 pub fn verifier(hash: [u8; 32]) -> Arc<dyn ServerCertVerifier> {
-    Arc::new(PinnedRoot { hash, provider: Arc::new(rustls::crypto::ring::default_provider()) })
+    Arc::new(PinnedRoot { hash, provider: Arc::new(tls_provider::ring()) })
 }
 
 #[derive(Debug)]
@@ -110,7 +110,7 @@ mod tests {
     fn only_a_certificate_under_the_pinned_root_is_accepted() {
         let (root, leaf) = cluster();
         let (other_root, other_leaf) = cluster();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(tls_provider::ring());
         let verifier = PinnedRoot { hash: Sha256::digest(&root).into(), provider };
         let verify = |leaf, chain: &[CertificateDer<'_>], name: &str| {
             verifier.verify_server_cert(leaf, chain, &name.try_into().unwrap(), &[], UnixTime::now())

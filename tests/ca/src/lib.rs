@@ -106,7 +106,7 @@ impl Authority {
         let (chain, key) = self.issue("controller", "1");
         let mut roots = RootCertStore::empty();
         roots.add(self.root()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(tls_provider::ring());
         let clients = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
             .allow_unauthenticated()
             .build()

@@ -218,7 +218,7 @@ impl ClusterVolumes {
 
 fn new_ticket() -> Result<String, Fault> {
     let mut bytes = [0; 32];
-    let random = rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes);
+    let random = tls_provider::ring().secure_random.fill(&mut bytes);
     random.map_err(|_| Error::Refused("the host has no random numbers".to_owned()))?;
     Ok(hex::encode(bytes))
 }

@@ -120,8 +120,7 @@ impl Profile {
     }
 
     fn build(&self, options: &RegistryOptions) -> Result<Client, String> {
-        // An error says that a provider was installed before, by whoever else uses TLS in this process.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tls_provider::install();
         let mut given = Vec::new();
         for file in &self.authorities {
             given.extend(

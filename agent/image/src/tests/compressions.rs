@@ -1,6 +1,6 @@
 //! Layers in every compression: said by their type, said by their first bytes, and made to mean harm.
 
-use std::io::{Read as _, Write as _};
+use std::io::Read as _;
 
 use super::server::Server;
 use super::*;

@@ -74,7 +74,7 @@ impl Drop for Registry {
 }
 
 fn client() -> Client {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls_provider::install();
     Client::builder().tls_certs_only([]).no_proxy().build().unwrap()
 }
 

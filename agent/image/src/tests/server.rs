@@ -98,7 +98,7 @@ impl Certificate {
 
     /// As [`Certificate::new`], with something else said in it.
     pub(super) fn with(names: &[&str], change: impl FnOnce(&mut rcgen::CertificateParams)) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tls_provider::install();
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut said = rcgen::CertificateParams::new(names).unwrap();
         change(&mut said);
@@ -106,7 +106,13 @@ impl Certificate {
         let made = said.self_signed(&key).unwrap();
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let chain = vec![CertificateDer::from(made.der().to_vec())];
-        let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap();
+        let builder = ServerConfig::builder_with_provider(Arc::new(tls_provider::ring()));
+        let config = builder
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(chain, key)
+            .unwrap();
         Self { acceptor: TlsAcceptor::from(Arc::new(config)), authority: made.pem() }
     }
 

@@ -116,7 +116,7 @@ impl World for Memory {
         self.note("resume", task_id);
         if self
             .failing_resumes
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
             .is_ok()
         {
             return Err(String::from("the container whose network it joins does not run").into());
@@ -147,7 +147,7 @@ impl World for Memory {
     }
 
     async fn remove(&self, task_id: &str) -> Result<(), String> {
-        if self.stuck.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
+        if self.stuck.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
             return Err("device or resource busy".into());
         }
         self.note("remove", task_id);

@@ -61,7 +61,7 @@ fn acceptor(context: &Context, url: &DashboardUrl) -> Option<TlsAcceptor> {
         certificates::hosts(&state, clock()).iter().find(|host| host.name == url.host)?.served()?;
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(issued.pair.chain.as_bytes()).collect();
     let key = PrivateKeyDer::from_pem_slice(&open_key(&context.ca, name, &issued.pair.key)?).ok()?;
-    let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ServerConfig::builder_with_provider(Arc::new(tls_provider::ring()));
     let builder = builder.with_safe_default_protocol_versions().ok()?.with_no_client_auth();
     Some(Arc::new(builder.with_single_cert(chain.ok()?, key).ok()?).into())
 }

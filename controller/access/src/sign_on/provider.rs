@@ -129,8 +129,7 @@ fn secure_url(text: &str) -> Result<Url, Status> {
 }
 
 fn client(issuer: &Issuer) -> Result<Client, Status> {
-    // reqwest takes the process's provider. An error means that there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls_provider::install();
     let mut builder = Client::builder()
         .redirect(reqwest::redirect::Policy::none())
         .timeout(TIMEOUT)

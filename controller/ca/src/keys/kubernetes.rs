@@ -80,7 +80,7 @@ impl Api {
         for root in CertificateDer::pem_slice_iter(read("ca.crt")?.as_bytes()) {
             roots.add(root.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))?;
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(tls_provider::ring());
         let tls = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let tls = tls.map_err(|error| invalid(&error))?.with_root_certificates(roots).with_no_client_auth();
         Ok(Self { host, port, token: read("token")?, namespace: read("namespace")?, tls: Arc::new(tls) })

@@ -51,7 +51,7 @@ fn unusable(error: &dyn std::fmt::Display) -> Error {
 /// Whether a chain that was accepted leads to no root that counts, but to a retired one. Not told by who signed the leaf:
 /// that may be a newer root than this controller has heard of.
 pub(super) fn is_late(ca: &Ca, chain: &[CertificateDer<'_>]) -> bool {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(tls_provider::ring());
     let verified = store(ca.trusted()).ok().zip(chain.split_first()).and_then(|(roots, (leaf, above))| {
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build().ok()?;
         verifier.verify_client_cert(leaf, above, UnixTime::now()).ok()
@@ -184,7 +184,7 @@ mod tests {
         let ca = Ca::open_or_create(scratch.path()).unwrap();
         let name = PeerName::new(ca.cluster_id(), Role::Node, "n1");
         let chain = ca.issue_with_key(&name, SystemTime::now()).unwrap().issued.chain;
-        let trust = || Trust::new(&ca, Arc::new(rustls::crypto::ring::default_provider()));
+        let trust = || Trust::new(&ca, Arc::new(tls_provider::ring()));
 
         let accepts_after = |trust: Trust, days: u64| {
             let then =

@@ -130,8 +130,7 @@ impl Endpoint {
 
     pub(super) async fn send(&self, message: Message) -> Result<(), SendError> {
         let failed = |error: reqwest::Error| SendError::Request(root_cause(&error.without_url()));
-        // reqwest takes the process's provider. An error means that there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tls_provider::install();
         if let Some(mail) = &self.mail {
             return mail.send(&message.subject, message.body).await.map_err(SendError::Request);
         }

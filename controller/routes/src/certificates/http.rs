@@ -88,8 +88,7 @@ fn delay(header: &str, now: Timestamp) -> Option<Duration> {
 impl Https {
     /// Trusts the CAs in `authorities` (PEM), or the system's if that is empty.
     pub(super) fn new(authorities: &str) -> Result<Self, Error> {
-        // reqwest takes the process's provider. An error means that there is one already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tls_provider::install();
         let mut builder = Client::builder()
             .https_only(true)
             .redirect(reqwest::redirect::Policy::none())

@@ -68,7 +68,7 @@ impl Pair {
         let leaf = CertificateDer::from_pem_slice(self.chain.as_bytes());
         let leaf = leaf.map_err(|_| other("there is no certificate in PEM"))?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|_| other("there is no key"))?;
-        CertifiedKey::from_der(vec![leaf.clone()], key, &rustls::crypto::ring::default_provider())
+        CertifiedKey::from_der(vec![leaf.clone()], key, &tls_provider::ring())
             .map_err(|error| other(format!("the private key does not fit the first certificate: {error}")))?;
         let (_, parsed) = x509_parser::parse_x509_certificate(&leaf)
             .map_err(|error| other(format!("the certificate cannot be read: {error}")))?;

@@ -95,8 +95,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
         return Ok(());
     }
     let request = RestoreRequest { volumes, ..RestoreRequest::default() };
-    restore::in_place(global, request, &When::default(), &plan.warnings).await?;
-    Ok(())
+    restore::in_place(global, request, &When::default(), &plan.warnings).await
 }
 
 /// The running controllers are the state, so it can only be restored into a new one.

@@ -36,5 +36,6 @@ pub(super) async fn restore(
     global: &Global,
     RestoreArgs { when, stack }: RestoreArgs,
 ) -> Result<ExitCode, CommandError> {
-    in_place(global, RestoreRequest { stack, ..RestoreRequest::default() }, &when, &[]).await
+    in_place(global, RestoreRequest { stack, ..RestoreRequest::default() }, &when, &[]).await?;
+    Ok(ExitCode::SUCCESS)
 }

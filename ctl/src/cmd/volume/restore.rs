@@ -132,7 +132,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     }
 
     let request = RestoreRequest { volumes: vec![origin.clone()], ..RestoreRequest::default() };
-    let code = match in_place(global, request, &args.when, &[]).await {
+    match in_place(global, request, &args.when, &[]).await {
         // The ID of a backup is hexadecimal, so this name was meant as a snapshot's.
         Err(error) if origin.is_backup && !origin.snapshot.chars().all(|digit| digit.is_ascii_hexdigit()) => {
             return Err(error.hint(format!(
@@ -141,7 +141,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             )));
         }
         outcome => outcome?,
-    };
+    }
 
     if !snapshots.is_empty() && !args.when.dry_run {
         output::note(&format!(
@@ -149,7 +149,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             snapshots.join(", ")
         ));
     }
-    Ok(code)
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Restores volumes under their own names, and waits until their services run again. `shown` are the warnings that a plan
@@ -159,7 +159,7 @@ pub(in crate::cmd) async fn in_place(
     request: RestoreRequest,
     when: &When,
     shown: &[String],
-) -> Result<ExitCode, CommandError> {
+) -> Result<(), CommandError> {
     let restore = Box::pin(restore_and_wait(global, request, when, shown));
     if when.dry_run {
         return restore.await;
@@ -180,7 +180,7 @@ async fn restore_and_wait(
     request: RestoreRequest,
     when: &When,
     shown: &[String],
-) -> Result<ExitCode, CommandError> {
+) -> Result<(), CommandError> {
     let is_of_stack = !request.stack.is_empty();
     let request = RestoreRequest {
         at_ms: when.at_ms(),
@@ -206,7 +206,7 @@ async fn restore_and_wait(
             error.hint("the restore is not called off, and ends by itself once that is mended:  ctl status")
         })?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Says whether the backups of a stack's volumes are of one instant.

@@ -1,6 +1,6 @@
 //! Scaling, restarting, updating and rolling back a service, and ending its canary.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::control_client::ControlClient;
 use proto::v1::plan_service_request::Change;
 use proto::v1::steer_client::SteerClient;
@@ -16,7 +16,7 @@ use crate::{Result, format};
 const MAX_MOVES: usize = 100;
 
 /// The tasks that a change would start and stop.
-pub(super) async fn moves(view: &View, change: Change) -> Result<Markup> {
+pub(super) async fn moves(view: &View, change: Change) -> Result<Html> {
     let plan = view.steer().plan_service(v1::PlanServiceRequest { change: Some(change) }).await?.into_inner();
     let shown = &plan.moves[..plan.moves.len().min(MAX_MOVES)];
     let table =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::cluster_volumes_client::ClusterVolumesClient;
 use proto::v1::volumes_client::VolumesClient;
 use proto::v1::{self, ClusterVolume};
@@ -23,7 +23,7 @@ fn agent(view: &View, node: &str) -> VolumesClient {
 }
 
 /// What it means for these volumes to get other data.
-fn replacement(volumes: &[ClusterVolume]) -> Markup {
+fn replacement(volumes: &[ClusterVolume]) -> Html {
     let services: BTreeSet<_> = volumes.iter().flat_map(|volume| volume.services.clone()).collect();
     html! {
         @if !services.is_empty() { p { "The tasks of " (Vec::from_iter(services).join(", ")) " stop, and start again on that data." } }

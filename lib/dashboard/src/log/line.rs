@@ -1,6 +1,6 @@
 //! One log line as HTML: coloured by task, with matches marked and JSON unfolded.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::ServiceLogsResponse;
 use regex::Regex;
 use serde_json::{Map, Value};
@@ -14,7 +14,7 @@ const MAX_MARKS: usize = 20;
 /// The keys of structured logs that come first and need no name.
 const LEADING_KEYS: [&str; 3] = ["level", "msg", "message"];
 
-pub(super) fn render(response: &ServiceLogsResponse, query: &Query, pattern: Option<&Regex>) -> Markup {
+pub(super) fn render(response: &ServiceLogsResponse, query: &Query, pattern: Option<&Regex>) -> Html {
     let Some(line) = &response.line else { return html! {} };
     let service =
         if response.service_name.is_empty() { &query.request.service } else { &response.service_name };
@@ -33,7 +33,7 @@ pub(super) fn render(response: &ServiceLogsResponse, query: &Query, pattern: Opt
     }
 }
 
-fn content(text: &str, pattern: Option<&Regex>) -> Markup {
+fn content(text: &str, pattern: Option<&Regex>) -> Html {
     let Some(fields) = serde_json::from_str::<Map<String, Value>>(text).ok().filter(|it| !it.is_empty())
     else {
         return html! { span.text { (mark(text, pattern)) } };
@@ -58,7 +58,7 @@ fn content(text: &str, pattern: Option<&Regex>) -> Markup {
     }
 }
 
-fn mark(text: &str, pattern: Option<&Regex>) -> Markup {
+fn mark(text: &str, pattern: Option<&Regex>) -> Html {
     let matches = pattern.into_iter().flat_map(|pattern| pattern.find_iter(text));
     let mut end = 0;
     html! {
@@ -75,8 +75,11 @@ mod tests {
 
     #[test]
     fn markup_stays_text_in_matches_and_in_json() {
-        assert_eq!(mark("ä<b>&", Regex::new("<b|x*").ok().as_ref()).0, "ä<mark>&lt;b</mark>&gt;&amp;");
-        let html = content(r#"{"level":"\"><i>","<i>":"\u003ci\u003e\u001b[0m"}"#, None).0;
+        assert_eq!(
+            mark("ä<b>&", Regex::new("<b|x*").ok().as_ref()).into_string(),
+            "ä<mark>&lt;b</mark>&gt;&amp;"
+        );
+        let html = content(r#"{"level":"\"><i>","<i>":"\u003ci\u003e\u001b[0m"}"#, None).into_string();
         assert!(html.contains("<summary>") && !html.contains("<i>") && !html.contains('\x1b'), "{html}");
     }
 }

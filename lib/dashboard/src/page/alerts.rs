@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::alerts_client::AlertsClient;
 use proto::v1::{self, Finding};
 
@@ -20,7 +20,7 @@ pub(super) async fn show(view: &View) -> Result<Page> {
     let objects = Objects::load(view).await;
     let firing = listed.as_ref().map_or(&[][..], |listed| &listed.alerts);
     others.retain(|it| !firing.iter().any(|alert| alert.check == it.check && alert.object == it.object));
-    let panel = |title, content: &dyn Fn(&v1::ListAlertsResponse) -> Markup| {
+    let panel = |title, content: &dyn Fn(&v1::ListAlertsResponse) -> Html| {
         ui::panel(title, "", listed.as_ref().map(content).map_err(Clone::clone))
     };
     let mut parts = vec![
@@ -42,13 +42,13 @@ pub(super) async fn show(view: &View) -> Result<Page> {
     Ok(Page::new("Alerts", controls, parts))
 }
 
-fn findings(view: &View, objects: &Objects, mut findings: Vec<Finding>, if_empty: &str) -> Markup {
+fn findings(view: &View, objects: &Objects, mut findings: Vec<Finding>, if_empty: &str) -> Html {
     findings.sort_by_key(|it| Reverse(it.severity()));
     let listing = Listing::new(&view.url, findings, |it| format!("{} {}", it.check, it.summary));
     listing.show(&findings::list(view, objects, &listing.items), &ui::empty(if_empty, ""))
 }
 
-fn receivers(view: &View, receivers: &[v1::Receiver]) -> Markup {
+fn receivers(view: &View, receivers: &[v1::Receiver]) -> Html {
     if receivers.is_empty() {
         return ui::empty(
             "Nobody is told of alerts yet. Add a receiver:",
@@ -68,7 +68,7 @@ fn receivers(view: &View, receivers: &[v1::Receiver]) -> Markup {
     })
 }
 
-fn silences(view: &View, silences: &[v1::Silence]) -> Markup {
+fn silences(view: &View, silences: &[v1::Silence]) -> Html {
     if silences.is_empty() {
         return ui::empty(
             "Nothing is silenced.",

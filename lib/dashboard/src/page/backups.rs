@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::backups_client::BackupsClient;
 use proto::v1::{self, ClusterVolume, GetBackupPolicyResponse};
 use tonic::Status;
@@ -48,7 +48,7 @@ fn actions(scope: &Scope) -> [Action; 3] {
 }
 
 /// The buttons beside the title. `name` is the stack's or the volume's, and `stack` decides who may press them.
-fn controls(view: &View, scope: &Scope, name: &str, stack: &str) -> Markup {
+fn controls(view: &View, scope: &Scope, name: &str, stack: &str) -> Html {
     html! {
         a.button href=(Url::section("trash").with("q", name)) { "Trash" }
         @for action in actions(scope) { (action.button(view, name, stack)) }
@@ -115,11 +115,11 @@ pub(super) async fn of_volume(view: &View, name: &str) -> Result<Page> {
 }
 
 /// A link to the backups of a stack; nothing for an empty name.
-fn stack_link(stack: &str) -> Markup {
+fn stack_link(stack: &str) -> Html {
     html! { @if !stack.is_empty() { a href=(Url::section("backups").with("stack", stack)) { (stack) } } }
 }
 
-fn schedule(view: &View, status: &GetBackupPolicyResponse) -> Markup {
+fn schedule(view: &View, status: &GetBackupPolicyResponse) -> Html {
     let Some(policy) = &status.policy else {
         let enable = view.ctl(&["backup", "enable", "s3:URL/BUCKET", "--secret-file", "FILE"]);
         return ui::empty(
@@ -144,7 +144,7 @@ fn schedule(view: &View, status: &GetBackupPolicyResponse) -> Markup {
 }
 
 /// Volumes with their last backups. `url` has the filter and the page of the table.
-fn volume_table(view: &View, url: &Url, volumes: Vec<ClusterVolume>) -> Markup {
+fn volume_table(view: &View, url: &Url, volumes: Vec<ClusterVolume>) -> Html {
     let listing = Listing::new(url, volumes, |it| format!("{} {}", it.name, state(view, it).text));
     let headings = html! { th { "Volume" } th { "State" } th.wide { "Last backup" } th { "Stack" } };
     let table = list::table(&headings, &listing.items, |volume| {
@@ -159,7 +159,7 @@ fn volume_table(view: &View, url: &Url, volumes: Vec<ClusterVolume>) -> Markup {
 }
 
 /// One row for each backup of the whole cluster. Listing every volume's would run restic for each of them.
-async fn state_backups(view: &View) -> Result<Markup> {
+async fn state_backups(view: &View) -> Result<Html> {
     let listed = client(view).list_state_backups(v1::ListStateBackupsRequest {}).await?.into_inner();
     let rows = listed.backups.iter().map(BackupRow::of_state).collect();
     // The filter of this page is for its volumes.
@@ -167,12 +167,7 @@ async fn state_backups(view: &View) -> Result<Markup> {
 }
 
 /// The backups of some volumes. One repository that cannot be read does not hide the others.
-async fn volume_backups(
-    view: &View,
-    scope: &Scope,
-    volumes: &[ClusterVolume],
-    stack: &str,
-) -> Result<Markup> {
+async fn volume_backups(view: &View, scope: &Scope, volumes: &[ClusterVolume], stack: &str) -> Result<Html> {
     let mut calls = Vec::new();
     for volume in volumes.iter().filter(|volume| is_backed_up(volume)) {
         let request = v1::ListVolumeBackupsRequest { volume: volume.name.clone() };
@@ -204,7 +199,7 @@ async fn volume_backups(
 }
 
 /// The columns of `ctl backup ls`. A row's button returns the whole scope to the time of that backup.
-fn backup_table(view: &View, url: &Url, scope: &Scope, mut rows: Vec<BackupRow>, stack: &str) -> Markup {
+fn backup_table(view: &View, url: &Url, scope: &Scope, mut rows: Vec<BackupRow>, stack: &str) -> Html {
     backup::sort(&mut rows);
     let listing = Listing::new(url, rows, |row| row.name.clone());
     let [_, restore, _] = actions(scope);

@@ -6,7 +6,7 @@ mod images;
 mod volumes;
 
 use futures::FutureExt as _;
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::node::Status as NodeStatus;
 use tonic::Status;
 
@@ -34,7 +34,7 @@ impl Host<'_> {
         Url::object(section, object).with("node", self.node)
     }
 
-    fn button(&self, action: &Action, name: &str) -> Markup {
+    fn button(&self, action: &Action, name: &str) -> Html {
         action.button_with(self.view, name, "", "node", self.node)
     }
 

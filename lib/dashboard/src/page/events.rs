@@ -1,6 +1,6 @@
 //! What happened in the cluster, why, and who did it.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::{ClusterEvent, FollowClusterEventsRequest, Severity};
 
 use super::Page;
@@ -38,7 +38,7 @@ fn object_url(event: &ClusterEvent) -> Option<Url> {
     }
 }
 
-fn description(event: &ClusterEvent, max_bytes: usize) -> Markup {
+fn description(event: &ClusterEvent, max_bytes: usize) -> Html {
     let summary = format::truncate(&event.summary, max_bytes);
     html! {
         @match object_url(event) {
@@ -50,7 +50,7 @@ fn description(event: &ClusterEvent, max_bytes: usize) -> Markup {
 }
 
 /// The last events that match a filter, such as `service=web`.
-pub(super) async fn recent(view: &View, filter: &str) -> Markup {
+pub(super) async fn recent(view: &View, filter: &str) -> Html {
     let filters = Vec::from_iter((!filter.is_empty()).then(|| filter.to_owned()));
     let events = view
         .events(FollowClusterEventsRequest { tail: Some(MAX_RECENT), filters, ..Default::default() })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::FileInfo;
 use tonic::Status;
 
@@ -18,7 +18,7 @@ use crate::{Result, format};
 const MAX_SHOWN_BYTES: u64 = 256 << 10;
 
 /// Leads to the root of a volume. An empty `node` is the agent that is reached directly, which asks for no role.
-pub(super) fn button(view: &View, volume: &str, stack: &str, node: &str) -> Markup {
+pub(super) fn button(view: &View, volume: &str, stack: &str, node: &str) -> Html {
     let user = view.user.as_ref().filter(|_| !node.is_empty());
     match user
         .and_then(|user| access::refusal(user, Role::Operator, (!stack.is_empty()).then_some(stack), None))
@@ -42,7 +42,7 @@ pub(super) async fn show(view: &View, volume: &str) -> Result<Page> {
     Ok(Page::new(volume, html! {}, vec![content]).with_state(place))
 }
 
-fn modified(file: &FileInfo) -> Markup {
+fn modified(file: &FileInfo) -> Html {
     ui::ago(u64::try_from(file.mtime_seconds).unwrap_or(0).saturating_mul(1000))
 }
 
@@ -50,11 +50,11 @@ fn mode(file: &FileInfo) -> String {
     format!("{:04o}", file.mode & 0o7777)
 }
 
-fn download(file: &Url) -> Markup {
+fn download(file: &Url) -> Html {
     html! { a.button download href=(Url { section: "download".to_owned(), ..file.clone() }) { "Download" } }
 }
 
-async fn content(view: &View) -> Result<Markup> {
+async fn content(view: &View) -> Result<Html> {
     let url = &view.url;
     let (first, mut rest) = files::read(view, MAX_SHOWN_BYTES).await?;
     let mut data = Vec::new();
@@ -93,7 +93,7 @@ async fn content(view: &View) -> Result<Markup> {
     })
 }
 
-fn text(file: &FileInfo, data: &[u8]) -> Markup {
+fn text(file: &FileInfo, data: &[u8]) -> Html {
     html! {
         dl.summary { (fact("Size", format::size(file.size))) (fact("Modified", modified(file))) (fact("Mode", mode(file))) }
         @if data.is_empty() { (ui::empty("This file is empty.", "")) }
@@ -108,7 +108,7 @@ fn text(file: &FileInfo, data: &[u8]) -> Markup {
     }
 }
 
-fn directory(url: &Url, mut entries: Vec<FileInfo>) -> Markup {
+fn directory(url: &Url, mut entries: Vec<FileInfo>) -> Html {
     entries.sort_by_cached_key(|file| (kind(file) != Kind::Directory, file.name.clone()));
     let listing = Listing::new(url, entries, |file| format::printable(&file.name));
     let headings = html! {

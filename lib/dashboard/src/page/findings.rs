@@ -1,6 +1,6 @@
 //! What is wrong, each with the command that helps, as in `ctl status`, and with its remedy as a button.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::update_status::State;
 use proto::v1::{Finding, Service, Severity};
 
@@ -58,7 +58,7 @@ impl Objects {
 }
 
 /// Where to look next, if not at the object's own page.
-fn evidence(finding: &Finding) -> Markup {
+fn evidence(finding: &Finding) -> Html {
     let owner = format!("{}={}", finding.object_type, finding.object);
     html! {
         @match &*finding.check {
@@ -69,7 +69,7 @@ fn evidence(finding: &Finding) -> Markup {
     }
 }
 
-pub(super) fn list(view: &View, objects: &Objects, findings: &[Finding]) -> Markup {
+pub(super) fn list(view: &View, objects: &Objects, findings: &[Finding]) -> Html {
     html! {
         ul.findings {
             @for it in findings {
@@ -104,7 +104,7 @@ pub(super) fn list(view: &View, objects: &Objects, findings: &[Finding]) -> Mark
 }
 
 /// Those of one object; nothing if it has none.
-pub(super) async fn of(view: &View, kind: &str, name: &str) -> Markup {
+pub(super) async fn of(view: &View, kind: &str, name: &str) -> Html {
     let mut own = Vec::from_iter(
         view.findings().iter().filter(|it| it.object_type == kind && it.object == name).cloned(),
     );

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::ServiceLogsRequest;
 
 use super::{Page, services};
@@ -33,11 +33,11 @@ pub(super) fn query(view: &View) -> Query {
     Query { transport: view.cluster.clone(), container: None, request, around_ns, context }
 }
 
-fn controls(view: &View) -> Markup {
+fn controls(view: &View) -> Html {
     html! { (list::search(&view.url, "grep", "Search by regular expression")) (range::picker(&view.url, "")) }
 }
 
-fn output(command: &str) -> Markup {
+fn output(command: &str) -> Html {
     html! {
         p #log-notice.notice.warn data-keep role="status" {}
         #log data-keep role="log" aria-live="off" aria-label="Log lines" tabindex="0" {}
@@ -49,7 +49,7 @@ fn output(command: &str) -> Markup {
     }
 }
 
-pub(super) fn panel(view: &View) -> Markup {
+pub(super) fn panel(view: &View) -> Html {
     ui::panel("Log", controls(view), Ok(output("")))
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::cluster_status_client::ClusterStatusClient;
 use proto::v1::controllers_client::ControllersClient;
 use proto::v1::node::{Availability, Status};
@@ -32,9 +32,9 @@ fn state(node: &Node) -> Badge {
 }
 
 struct Meters {
-    cpu: Markup,
-    memory: Markup,
-    disk: Markup,
+    cpu: Html,
+    memory: Html,
+    disk: Html,
 }
 
 fn meters(node: &Node, usage: &Usage) -> Meters {
@@ -58,12 +58,12 @@ fn meters(node: &Node, usage: &Usage) -> Meters {
     }
 }
 
-fn empty(view: &View) -> Markup {
+fn empty(view: &View) -> Html {
     ui::empty("No nodes yet. Add a host over ssh:", &view.ctl(&["node", "add", "USER@HOST"]))
 }
 
 /// A few nodes, those with a problem first.
-pub(super) async fn summary(view: &View, limit: usize) -> Result<Markup> {
+pub(super) async fn summary(view: &View, limit: usize) -> Result<Html> {
     let mut nodes = view.nodes().await?;
     if nodes.is_empty() {
         return Ok(empty(view));
@@ -117,7 +117,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
     Ok(Page::new("Nodes", list::filter(&view.url), parts))
 }
 
-async fn controllers(view: &View) -> Result<Markup> {
+async fn controllers(view: &View) -> Result<Html> {
     let listed =
         ControllersClient::new(view.cluster.clone()).list_controllers(v1::ListControllersRequest {}).await?;
     let headings =
@@ -139,7 +139,7 @@ async fn controllers(view: &View) -> Result<Markup> {
 }
 
 /// The paths to other nodes, if it has probed any.
-async fn paths(view: &View, node: &str) -> Markup {
+async fn paths(view: &View, node: &str) -> Html {
     let request = v1::GetNodeHealthRequest { node: node.to_owned(), wait: false };
     let answer = ClusterStatusClient::new(view.cluster.clone()).get_node_health(request).await;
     let paths = answer.ok().and_then(|answer| answer.into_inner().health).unwrap_or_default().paths;

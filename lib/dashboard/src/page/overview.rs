@@ -1,6 +1,6 @@
 //! The first page: whether anything is wrong, and what to do about it. Its size does not grow with the cluster's.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::{GetStatusResponse, UsageKind};
 
 use super::findings::{self, Objects};
@@ -47,7 +47,7 @@ pub(super) async fn show(view: &View) -> Result<Page> {
     Ok(Page::new("Overview", html! {}, parts).with_state(state))
 }
 
-fn health(view: &View, objects: &Objects, status: &GetStatusResponse) -> Markup {
+fn health(view: &View, objects: &Objects, status: &GetStatusResponse) -> Html {
     let tallies = [
         ("Services healthy", "/services", status.services),
         ("Tasks running", "/services", status.tasks),

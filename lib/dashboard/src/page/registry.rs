@@ -1,6 +1,6 @@
 //! The cluster's registry: its repositories and tokens, and the tags of one repository.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1;
 use proto::v1::cluster_registry_client::ClusterRegistryClient;
 
@@ -39,7 +39,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
     Ok(Page::new("Registry", html! {}, parts))
 }
 
-async fn settings(view: &View) -> Result<Markup> {
+async fn settings(view: &View) -> Result<Html> {
     let settings = client(view).get_registry(v1::GetRegistryRequest {}).await?.into_inner();
     if settings.host.is_empty() {
         return Ok(ui::empty(
@@ -61,7 +61,7 @@ async fn settings(view: &View) -> Result<Markup> {
     })
 }
 
-async fn tokens(view: &View) -> Result<Markup> {
+async fn tokens(view: &View) -> Result<Html> {
     let tokens =
         client(view).list_registry_tokens(v1::ListRegistryTokensRequest {}).await?.into_inner().tokens;
     if tokens.is_empty() {

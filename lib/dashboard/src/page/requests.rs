@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::requests_client::RequestsClient;
 use proto::v1::{self, RecordedRequest};
 
@@ -17,7 +17,7 @@ const MAX_AGE: Duration = Duration::from_secs(8);
 const MAX_LATEST: usize = 8;
 
 /// Of these services on one route or, if that is empty, on all. Nothing without a service.
-pub(super) async fn panel(view: &View, services: &[String], route: &str) -> Markup {
+pub(super) async fn panel(view: &View, services: &[String], route: &str) -> Html {
     if services.is_empty() {
         return html! {};
     }
@@ -36,7 +36,7 @@ fn has_failed(request: &RecordedRequest) -> bool {
     request.status >= 500
 }
 
-async fn table(view: &View, services: &[String], route: &str) -> Result<Markup> {
+async fn table(view: &View, services: &[String], route: &str) -> Result<Html> {
     let mut requests = Vec::new();
     let mut warnings = Vec::new();
     for service in services {

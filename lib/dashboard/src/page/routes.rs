@@ -1,6 +1,6 @@
 //! Routes: whether visitors get errors, and when certificates expire.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::route_status::Certificate;
 use proto::v1::{self, Route, RouteStatus, UsageKind};
 use tonic::Status;
@@ -21,7 +21,7 @@ fn name_of(status: &RouteStatus) -> String {
 }
 
 /// A link to what visitors see.
-pub(super) fn open(route: &Route) -> Markup {
+pub(super) fn open(route: &Route) -> Html {
     let name = name(route);
     html! {
         @if name.starts_with('*') { span { (name) } }
@@ -44,7 +44,7 @@ fn state(view: &View, status: &RouteStatus) -> Badge {
     }
 }
 
-fn certificate(status: &RouteStatus) -> Markup {
+fn certificate(status: &RouteStatus) -> Html {
     html! {
         @match status.certificate() {
             Certificate::None => span.muted { "none" },
@@ -56,7 +56,7 @@ fn certificate(status: &RouteStatus) -> Markup {
     }
 }
 
-async fn table(view: &View, routes: &[RouteStatus]) -> Markup {
+async fn table(view: &View, routes: &[RouteStatus]) -> Html {
     let usage = view.usage(UsageKind::Route).await;
     let headings = html! {
         th { "Route" } th { "State" } th.wide { "Service" } th.num.wide { "Requests" } th.num { "5xx" }

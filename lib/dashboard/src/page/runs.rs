@@ -1,6 +1,6 @@
 //! The runs of a stack that follows git, and the output of one.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::{self, FollowedStack, GitCommit, GitRun, Stack, git_run::State};
 use tonic::Status;
 use views::git::CommitRow;
@@ -21,7 +21,7 @@ pub(super) async fn followed(view: &View, stack: &str) -> Vec<FollowedStack> {
     listed.map(|answer| answer.into_inner().stacks).unwrap_or_default()
 }
 
-pub(super) fn commit(commit: Option<&GitCommit>) -> Markup {
+pub(super) fn commit(commit: Option<&GitCommit>) -> Html {
     html! { @if let Some(commit) = commit { span.mono title=(commit.id) { (CommitRow::from(commit)) } } }
 }
 
@@ -36,7 +36,7 @@ fn state(run: &GitRun) -> Badge {
 }
 
 /// Empty unless the stack follows git, or is the preview of a pull request.
-pub(super) async fn panel(view: &View, stack: &Stack) -> Markup {
+pub(super) async fn panel(view: &View, stack: &Stack) -> Html {
     let name = if stack.preview_of.is_empty() { &stack.name } else { &stack.preview_of };
     let Some(followed) = followed(view, name).await.pop() else { return html! {} };
     let runs = Vec::from_iter(

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::service_spec::Mode;
 use proto::v1::{self, Service, Task, TaskState, UsageKind};
 
@@ -67,7 +67,7 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
 }
 
 /// The tasks that are meant to run, by revision and state. One on a lost node stays "running" until that is back.
-fn rollout(service: &Service, tasks: &[Task], nodes: &[v1::Node]) -> Markup {
+fn rollout(service: &Service, tasks: &[Task], nodes: &[v1::Node]) -> Html {
     let down =
         Vec::from_iter(nodes.iter().filter(|it| it.status() == v1::node::Status::Down).map(|it| &it.id));
     let runs = |task: &Task| task.state() == TaskState::Running && !down.contains(&&task.node_id);
@@ -123,7 +123,7 @@ fn graphs(view: &View, service: &Service, tasks: &[Task]) -> Graphs {
     graphs
 }
 
-fn revision_table(view: &View, service: &str, stack: &str, revisions: &[v1::Revision]) -> Markup {
+fn revision_table(view: &View, service: &str, stack: &str, revisions: &[v1::Revision]) -> Html {
     let headings =
         html! { th { "Revision" } th.wide { "Image" } th { "Deployed" } th { span.hidden { "Actions" } } };
     list::table(&headings, revisions, |revision| {
@@ -140,7 +140,7 @@ fn revision_table(view: &View, service: &str, stack: &str, revisions: &[v1::Revi
 }
 
 /// What `ctl service explain` says.
-async fn placement(view: &View, service: &str) -> Result<Markup> {
+async fn placement(view: &View, service: &str) -> Result<Html> {
     let request = v1::ExplainServiceRequest { service: service.to_owned() };
     let explained = view.steer().explain_service(request).await?.into_inner();
     let nodes = &explained.nodes[..explained.nodes.len().min(MAX_NOTES)];
@@ -169,7 +169,7 @@ fn resources(resources: Option<v1::Resources>) -> String {
 }
 
 /// Mounts, whose volumes are links.
-pub(super) fn mounts(mounts: &[v1::Mount], volume_url: impl Fn(&str) -> Url) -> Markup {
+pub(super) fn mounts(mounts: &[v1::Mount], volume_url: impl Fn(&str) -> Url) -> Html {
     html! {
         @for mount in mounts {
             .mono {
@@ -182,7 +182,7 @@ pub(super) fn mounts(mounts: &[v1::Mount], volume_url: impl Fn(&str) -> Url) -> 
     }
 }
 
-fn settings(spec: &v1::ServiceSpec) -> Markup {
+fn settings(spec: &v1::ServiceSpec) -> Html {
     let container = spec.container.clone().unwrap_or_default();
     html! {
         dl.facts {
@@ -219,7 +219,10 @@ mod tests {
             [(TaskState::Shutdown, "1 of 1 running"), (TaskState::Running, "1 of 2 running")]
         {
             let tasks = [task("up", TaskState::Running), task("lost", desired)];
-            assert!(rollout(&Service::default(), &tasks, &nodes).0.contains(expected), "{expected}");
+            assert!(
+                rollout(&Service::default(), &tasks, &nodes).into_string().contains(expected),
+                "{expected}"
+            );
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::update_status::State;
 use proto::v1::{self, Service, UsageKind};
 use views::is_job;
@@ -41,7 +41,7 @@ pub(super) fn state(view: &View, service: &Service) -> Badge {
     }
 }
 
-pub(super) fn replicas(service: &Service) -> Markup {
+pub(super) fn replicas(service: &Service) -> Html {
     html! { (if is_job(service) { service.completed } else { service.running }) span.muted { " / " (service.wanted) } }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn host(node: &v1::Node) -> &str {
 }
 
 /// A published port; a link if a browser may reach it at `host`.
-pub(super) fn port(port: &v1::PublishedPort, host: &str) -> Markup {
+pub(super) fn port(port: &v1::PublishedPort, host: &str) -> Html {
     let host = match port.address.parse() {
         Ok(std::net::IpAddr::V4(address)) if !address.is_unspecified() => address.to_string(),
         Ok(std::net::IpAddr::V6(address)) if !address.is_unspecified() => format!("[{address}]"),
@@ -77,13 +77,13 @@ pub(super) fn port(port: &v1::PublishedPort, host: &str) -> Markup {
     }
 }
 
-pub(super) fn addresses(service: &Service, nodes: &[v1::Node]) -> Vec<Markup> {
+pub(super) fn addresses(service: &Service, nodes: &[v1::Node]) -> Vec<Html> {
     let host = nodes.iter().find(|node| node.status() == v1::node::Status::Ready).map_or("", host);
     let ports = spec(service).ports.iter().map(|it| port(it, host));
     spec(service).routes.iter().map(routes::open).chain(ports).collect()
 }
 
-pub(super) async fn table(view: &View, services: &[Service]) -> Markup {
+pub(super) async fn table(view: &View, services: &[Service]) -> Html {
     let since_ms = view.now_ms.saturating_sub(SPARKLINE_MS);
     let names = services.iter().map(|service| spec(service).name.clone()).collect();
     let request =
@@ -116,14 +116,14 @@ pub(super) async fn table(view: &View, services: &[Service]) -> Markup {
     })
 }
 
-pub(super) fn empty(view: &View) -> Markup {
+pub(super) fn empty(view: &View) -> Html {
     let command =
         view.ctl(&["service", "create", "--name", "web", "--publish", "8080:80", "roadstead/hello"]);
     ui::empty("No services yet. Deploy a Compose file with ctl deploy, or try the built-in image:", &command)
 }
 
 /// The part of these services that the page's address selects.
-pub(super) async fn listing(view: &View, mut services: Vec<Service>) -> Markup {
+pub(super) async fn listing(view: &View, mut services: Vec<Service>) -> Html {
     sort(view, &mut services).await;
     let text = |it: &Service| format!("{} {} {}", spec(it).name, image(it), state(view, it).text);
     let listing = Listing::new(&view.url, services, text);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::stack_revision::State;
 use proto::v1::{self, Stack, StackRevision, UsageKind};
 use tonic::Status;
@@ -127,7 +127,7 @@ fn rollback_targets(stack: &Stack) -> Vec<u64> {
     deployed.skip(is_any_live.into()).map(|revision| revision.number).collect()
 }
 
-fn deploys(view: &View, stack: &Stack) -> Markup {
+fn deploys(view: &View, stack: &Stack) -> Html {
     let targets = rollback_targets(stack);
     html! {
         @if stack.revisions.is_empty() { (ui::empty("Only stacks of ctl deploy have revisions.", "")) }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::{self, Task, TaskState, UsageKind};
 use tonic::{Code, Status};
 
@@ -49,7 +49,7 @@ fn note(task: &Task) -> &str {
 }
 
 /// One block for each task, the worst first. The keyboard skips them: tables have the same links.
-pub(super) fn blocks(mut tasks: Vec<&Task>, limit: usize) -> Markup {
+pub(super) fn blocks(mut tasks: Vec<&Task>, limit: usize) -> Html {
     tasks.sort_by_cached_key(|task| (Reverse(state(task).tone), &task.service_name, task.slot));
     html! {
         span.blocks {
@@ -62,7 +62,7 @@ pub(super) fn blocks(mut tasks: Vec<&Task>, limit: usize) -> Markup {
     }
 }
 
-pub(super) async fn panel(view: &View, mut tasks: Vec<Task>) -> Markup {
+pub(super) async fn panel(view: &View, mut tasks: Vec<Task>) -> Html {
     let usage = view.usage(UsageKind::Task).await;
     let shows_all = view.url.get("tasks") == "all";
     tasks.retain(|task| shows_all || task.state() != TaskState::Shutdown);

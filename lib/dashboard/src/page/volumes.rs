@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::{self, ClusterVolume, UsageKind};
 use tonic::Status;
 
@@ -73,7 +73,7 @@ fn state(view: &View, name: &str, volume: &Volume) -> Badge {
     }
 }
 
-async fn table(view: &View, volumes: &[(String, Volume)]) -> Markup {
+async fn table(view: &View, volumes: &[(String, Volume)]) -> Html {
     let usage = view.usage(UsageKind::Volume).await;
     let headings = html! {
         th { "Name" } th { "State" } th { "Node" } th.wide { "Used" }

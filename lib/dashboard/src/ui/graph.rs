@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::format;
 
@@ -84,7 +84,7 @@ fn top<'a>(values: impl Iterator<Item = &'a f64>, min_top: f64) -> f64 {
 }
 
 /// A small graph for a table's row.
-pub(crate) fn sparkline(axis: Axis, points: &BTreeMap<u64, f64>, min_top: f64) -> Markup {
+pub(crate) fn sparkline(axis: Axis, points: &BTreeMap<u64, f64>, min_top: f64) -> Html {
     html! {
         svg.spark.c0 viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
             @if !points.is_empty() { path.grid d={ "M0 " (HEIGHT) "H" (WIDTH) } {} }
@@ -93,8 +93,14 @@ pub(crate) fn sparkline(axis: Axis, points: &BTreeMap<u64, f64>, min_top: f64) -
     }
 }
 
-impl maud::Render for Graph<'_> {
-    fn render(&self) -> Markup {
+impl maud::ToHtml for Graph<'_> {
+    fn append_html_to(&self, output: &mut maud::Output) {
+        output.push(self.figure());
+    }
+}
+
+impl Graph<'_> {
+    fn figure(&self) -> Html {
         let Self { axis, unit, .. } = *self;
         let top = top(self.series.iter().flat_map(|series| series.points.values()), self.min_top);
         let length = axis.until_ms.saturating_sub(axis.since_ms);
@@ -136,11 +142,9 @@ impl maud::Render for Graph<'_> {
             }
         }
     }
-}
 
-impl Graph<'_> {
     /// The last value, unless that is stale, and for the cursor all values as `STEP:TEXT|…`.
-    fn legend(&self, series: &Series) -> Markup {
+    fn legend(&self, series: &Series) -> Html {
         let step = self.axis.step_ms.max(1);
         let recent = self.axis.until_ms.saturating_sub(4 * step);
         let last = series.points.range(recent..).next_back().map(|(_, value)| *value);
@@ -154,7 +158,7 @@ impl Graph<'_> {
         }
     }
 
-    fn marks(&self) -> Markup {
+    fn marks(&self) -> Html {
         let mut free_until = f64::MAX;
         let mut has_room = |fraction: f64, label: &str| {
             let half = LETTER_WIDTH * (label.len() + 1) as f64 / 2.0;
@@ -190,7 +194,10 @@ mod tests {
         let axis = Axis { since_ms: 0, until_ms: 100, step_ms: 1 };
         let graph =
             Graph { title: "", unit: format::rate, min_top: 1.0, axis, series: Vec::new(), marks: &marks };
-        assert_eq!(marks.each_ref().map(|mark| graph.marks().0.contains(&mark.label)), [true, false, true]);
+        assert_eq!(
+            marks.each_ref().map(|mark| graph.marks().into_string().contains(&mark.label)),
+            [true, false, true]
+        );
     }
 
     #[test]

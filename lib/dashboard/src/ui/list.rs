@@ -1,6 +1,6 @@
 //! Tables, and the forms and pages that keep them short.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::UsageFigures;
 
 use crate::url::Url;
@@ -27,7 +27,7 @@ impl<T> Listing<T> {
     }
 
     /// The table of these items with links to the other pages, or what to show instead if there are none.
-    pub(crate) fn show(&self, table: &Markup, empty: &Markup) -> Markup {
+    pub(crate) fn show(&self, table: &Html, empty: &Html) -> Html {
         let before = (self.page - 1) * PAGE_ROWS;
         let last = before + self.items.len();
         html! {
@@ -45,18 +45,18 @@ impl<T> Listing<T> {
     }
 
     /// The same in a box of its own.
-    pub(crate) fn panel(&self, table: &Markup, empty: &Markup) -> Markup {
+    pub(crate) fn panel(&self, table: &Html, empty: &Html) -> Html {
         html! { .panel { (self.show(table, empty)) } }
     }
 }
 
 /// A table. Cells of the class `wide` are left out on narrow screens, and those of `num` are aligned to the right.
-pub(crate) fn table<T>(headings: &Markup, items: &[T], cells: impl Fn(&T) -> Markup) -> Markup {
+pub(crate) fn table<T>(headings: &Html, items: &[T], cells: impl Fn(&T) -> Html) -> Html {
     html! { .scroll { table { thead { tr { (headings) } } tbody { @for item in items { tr { (cells(item)) } } } } } }
 }
 
 /// The headings CPU and Memory, which set the parameter `sort`.
-pub(crate) fn usage_headings(url: &Url) -> Markup {
+pub(crate) fn usage_headings(url: &Url) -> Html {
     html! {
         @for (key, label) in [("cpu", "CPU"), ("memory", "Memory")] {
             @let is_chosen = url.get("sort") == key;
@@ -79,23 +79,23 @@ pub(crate) fn sort_by_usage<T>(url: &Url, items: &mut [T], figures: impl Fn(&T) 
 }
 
 /// A field that sets a parameter of the page's address as the user types.
-pub(crate) fn search(url: &Url, name: &str, label: &str) -> Markup {
+pub(crate) fn search(url: &Url, name: &str, label: &str) -> Html {
     html! {
         input type="search" data-parameter name=(name) value=(url.get(name)) placeholder=(label) aria-label=(label)
             maxlength="500" autocomplete="off" spellcheck="false";
     }
 }
 
-pub(crate) fn filter(url: &Url) -> Markup {
+pub(crate) fn filter(url: &Url) -> Html {
     search(url, "q", "Filter")
 }
 
 /// A menu that sets a parameter of the page's address.
-pub(crate) fn select(name: &str, label: &str, options: &Markup) -> Markup {
+pub(crate) fn select(name: &str, label: &str, options: &Html) -> Html {
     html! { select data-parameter name=(name) aria-label=(label) { (options) } }
 }
 
-pub(crate) fn option(value: &str, label: &str, chosen: &str) -> Markup {
+pub(crate) fn option(value: &str, label: &str, chosen: &str) -> Html {
     html! { option value=(value) selected[value == chosen] { (label) } }
 }
 

@@ -1,6 +1,6 @@
 //! The time that a page covers: `range=1h` until now, or `since` and `until` in milliseconds.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::url::Url;
 use crate::view::View;
@@ -36,7 +36,7 @@ pub(crate) fn carry(from: &Url, default: &str, to: &Url) -> Url {
     }
 }
 
-pub(crate) fn picker(url: &Url, default: &str) -> Markup {
+pub(crate) fn picker(url: &Url, default: &str) -> Html {
     let bounds = ["since", "until", "around"].map(|name| url.number(name));
     let chosen = bounds.iter().all(Option::is_none).then(|| preset(url, default));
     let base = url.without(&PARAMETERS);
@@ -57,6 +57,6 @@ pub(crate) fn picker(url: &Url, default: &str) -> Markup {
 }
 
 /// One of several links of which one is chosen.
-pub(crate) fn segment(url: &Url, label: &str, is_chosen: bool) -> Markup {
+pub(crate) fn segment(url: &Url, label: &str, is_chosen: bool) -> Html {
     html! { a data-in-place href=(url) aria-current=[is_chosen.then_some("true")] { (label) } }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::{self, UsageFigures, UsageKind, UsageSeries};
 
 use super::graph::{Axis, Graph, Mark, Series};
@@ -117,7 +117,7 @@ pub(crate) struct Graphs {
     pub(crate) metrics: &'static [Metric],
     /// Whose events, deploys and logs belong to them, such as `service=web`; empty for the cluster's.
     pub(crate) owner: String,
-    pub(crate) controls: Markup,
+    pub(crate) controls: Html,
 }
 
 impl Graphs {
@@ -129,7 +129,7 @@ impl Graphs {
         self.owner.starts_with("service=") || self.owner.starts_with("stack=")
     }
 
-    pub(crate) async fn render(self, view: &View) -> Markup {
+    pub(crate) async fn render(self, view: &View) -> Html {
         let default = self.default_range(view).await;
         let graphs = self.graphs(view, Range::of(view, default)).await;
         if super::is_denied(&graphs) {
@@ -169,7 +169,7 @@ impl Graphs {
         }
     }
 
-    async fn graphs(&self, view: &View, range: Range) -> Result<Markup> {
+    async fn graphs(&self, view: &View, range: Range) -> Result<Html> {
         let until_ms = range.until_ms.unwrap_or(view.now_ms).min(view.now_ms);
         let since_ms = range.since_ms.unwrap_or(until_ms.saturating_sub(TASK_HISTORY_MS)).min(until_ms);
         let share = u32::try_from(MAX_TOTAL_POINTS / self.names.len().max(1)).unwrap_or(MAX_POINTS);

@@ -20,7 +20,7 @@ fn server(answers: Vec<(u16, Value)>) -> (Api, JoinHandle<Vec<String>>) {
     {
         std::fs::write(account.path().join(name), text).unwrap();
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(tls_provider::ring());
     let tls = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let tls = tls.with_no_client_auth().with_single_cert(vec![certificate.der().clone()], key).unwrap();

@@ -45,8 +45,7 @@ pub(super) async fn token(cluster: &mut SignOnClient) -> Result<Option<String>, 
 }
 
 async fn ask_github(url: &str, bearer: &str, audience: &str) -> Result<String, BoxError> {
-    // reqwest takes the process's provider. An error means that there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tls_provider::install();
     let mut url = reqwest::Url::parse(url)?;
     url.query_pairs_mut().append_pair("audience", audience);
     let client = reqwest::Client::builder().timeout(TIMEOUT).user_agent("roadstead").build()?;

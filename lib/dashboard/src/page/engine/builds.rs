@@ -7,7 +7,7 @@ use std::time::Duration;
 use buildkit::Timestamp;
 use buildkit::control::control_client::ControlClient;
 use buildkit::control::{BuildHistoryRecord, BuildHistoryRequest, StatusRequest, Vertex};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
@@ -29,7 +29,7 @@ fn ms(time: Option<&Timestamp>) -> Option<u64> {
     })
 }
 
-fn duration(start: Option<&Timestamp>, end: Option<&Timestamp>) -> Markup {
+fn duration(start: Option<&Timestamp>, end: Option<&Timestamp>) -> Html {
     ui::figure(
         ms(start).zip(ms(end)).map(|(start, end)| end.saturating_sub(start) as f64 / 1000.0),
         format::seconds,
@@ -104,7 +104,7 @@ pub(super) async fn show(host: &Host<'_>, id: &str) -> Result<Page> {
     Ok(Page::new(&name(&build), html! {}, parts).with_state(state(&build)))
 }
 
-async fn steps(host: &Host<'_>, build: &BuildHistoryRecord) -> Result<Markup> {
+async fn steps(host: &Host<'_>, build: &BuildHistoryRecord) -> Result<Html> {
     let mut client = ControlClient::new(host.agent()).max_decoding_message_size(buildkit::MAX_MESSAGE);
     let mut stream = client.status(StatusRequest { r#ref: build.r#ref.clone() }).await?.into_inner();
     let deadline =

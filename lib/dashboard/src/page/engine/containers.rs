@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use proto::v1::{self, Container, UsageFigures};
 use serde_json::Value;
 
@@ -35,11 +35,11 @@ fn state(container: &Container) -> Badge {
     }
 }
 
-fn since(container: &Container) -> Markup {
+fn since(container: &Container) -> Html {
     ui::ago(container.created_at_ms.max(container.started_at_ms).max(container.finished_at_ms))
 }
 
-fn ports(host: &Host<'_>, container: &Container) -> Markup {
+fn ports(host: &Host<'_>, container: &Container) -> Html {
     ui::few(
         container
             .ports
@@ -69,7 +69,7 @@ async fn usage(host: &Host<'_>, containers: &[Container]) -> HashMap<String, Usa
 }
 
 /// The container of a task is the cluster's to start and stop.
-fn actions(host: &Host<'_>, container: &Container) -> Markup {
+fn actions(host: &Host<'_>, container: &Container) -> Html {
     let offered = match is_up(container) {
         true => [action::RESTART_CONTAINER, action::STOP_CONTAINER],
         false => [action::START_CONTAINER, action::REMOVE_CONTAINER],
@@ -82,7 +82,7 @@ fn actions(host: &Host<'_>, container: &Container) -> Markup {
     }
 }
 
-async fn summary(host: &Host<'_>) -> Result<Markup> {
+async fn summary(host: &Host<'_>) -> Result<Html> {
     let info = host.view.node_control(host.node).get_info(v1::GetInfoRequest {}).await?.into_inner();
     let running = info.containers.get("running").unwrap_or(&0);
     Ok(html! {
@@ -144,7 +144,7 @@ pub(in crate::page) fn inspection(response: &v1::InspectContainerResponse) -> Va
     serde_json::from_str(&response.json).unwrap_or_default()
 }
 
-pub(in crate::page) fn exit(code: Option<i32>, inspection: &Value) -> Markup {
+pub(in crate::page) fn exit(code: Option<i32>, inspection: &Value) -> Html {
     fact(
         "Exit code",
         html! {
@@ -156,7 +156,7 @@ pub(in crate::page) fn exit(code: Option<i32>, inspection: &Value) -> Markup {
 }
 
 /// The last results; nothing for a container without checks.
-pub(in crate::page) fn health_checks(inspection: &Value) -> Markup {
+pub(in crate::page) fn health_checks(inspection: &Value) -> Html {
     let all = inspection["state"]["health_checks"]["log"].as_array().into_iter().flatten();
     let last: Vec<_> = all.rev().take(MAX_HEALTH_CHECKS).collect();
     let table = list::table(&html! { th { "Result" } th { "Time" } th { "Output" } }, &last, |check| {
