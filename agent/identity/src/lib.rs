@@ -218,7 +218,7 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>,
 /// A fresh key and the request for a certificate of it, both in DER form. The
 /// request's subject is empty: the controller says who we are, not we.
 pub fn key_and_request() -> Result<(Vec<u8>, Vec<u8>), IdentityError> {
-    let key = rcgen::KeyPair::generate()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut parameters = rcgen::CertificateParams::new(Vec::<String>::new())?;
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     let request = parameters.serialize_request(&key)?;

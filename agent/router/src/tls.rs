@@ -28,9 +28,13 @@ pub(crate) fn acceptor(table: Arc<Current>) -> Result<TlsAcceptor, rustls::Error
 
 /// A certificate that names no route, so that it tells nothing to somebody who only knows the node's address.
 fn self_signed() -> Result<Arc<CertifiedKey>, String> {
+    let key =
+        rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|error| error.to_string())?;
     let made =
-        rcgen::generate_simple_self_signed(["router.invalid".into()]).map_err(|error| error.to_string())?;
-    parse(&Certificate { names: Vec::new(), chain: made.cert.pem(), key: made.signing_key.serialize_pem() })
+        rcgen::CertificateParams::new(["router.invalid".into()]).and_then(|said| said.self_signed(&key));
+    let chain = made.map_err(|error| error.to_string())?.pem();
+
+    parse(&Certificate { names: Vec::new(), chain, key: key.serialize_pem() })
 }
 
 struct Resolver {

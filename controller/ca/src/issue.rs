@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     fn csr(subject: &str) -> Vec<u8> {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let params = CertificateParams::new(vec![subject.to_owned()]).unwrap();
         params.serialize_request(&key).unwrap().der().to_vec()
     }

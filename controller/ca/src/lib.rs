@@ -385,9 +385,17 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path();
         // A crash between the two files: nobody has seen that key yet.
-        std::fs::write(dir.join(KEY_FILE), KeyPair::generate().unwrap().serialize_pem()).unwrap();
+        std::fs::write(
+            dir.join(KEY_FILE),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+        )
+        .unwrap();
         Ca::open_or_create(dir).unwrap();
-        std::fs::write(dir.join(KEY_FILE), KeyPair::generate().unwrap().serialize_pem()).unwrap();
+        std::fs::write(
+            dir.join(KEY_FILE),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+        )
+        .unwrap();
         let error = Ca::open_or_create(dir).unwrap_err().to_string();
         assert!(error.contains("root.key is damaged: it is not the key of root.pem"), "{error}");
         std::fs::remove_file(dir.join(KEY_FILE)).unwrap();

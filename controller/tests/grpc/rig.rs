@@ -152,7 +152,7 @@ pub(crate) fn card(ca: &Ca, name: &PeerName, now: SystemTime) -> Card {
 
 /// A signing request, and its key as PEM.
 pub(crate) fn csr() -> (Vec<u8>, String) {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let params = rcgen::CertificateParams::default();
     (params.serialize_request(&key).unwrap().der().to_vec(), key.serialize_pem())
 }

@@ -92,7 +92,7 @@ struct Host {
 
 impl Agent {
     pub(super) async fn join(cluster: Arc<Cluster>, number: usize) -> Self {
-        let key = rcgen::KeyPair::generate().expect("there is randomness");
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("there is randomness");
         let csr = rcgen::CertificateParams::default().serialize_request(&key).expect("the key signs");
         let token_secret = cluster.token.secret().to_owned();
         let request = v1::IssueRequest {

@@ -35,7 +35,13 @@ impl Authority {
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         parameters.distinguished_name.push(DnType::CommonName, "test root");
-        Self { issuer: CertifiedIssuer::self_signed(parameters, KeyPair::generate().unwrap()).unwrap() }
+        Self {
+            issuer: CertifiedIssuer::self_signed(
+                parameters,
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+            )
+            .unwrap(),
+        }
     }
 
     /// The root certificate.
@@ -79,7 +85,7 @@ impl Authority {
     }
 
     fn sign(&self, parameters: &CertificateParams) -> (Vec<CertificateDer<'static>>, Vec<u8>) {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let leaf = parameters.signed_by(&key, &self.issuer).unwrap();
         (vec![leaf.der().clone(), self.root()], key.serialize_der())
     }

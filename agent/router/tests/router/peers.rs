@@ -67,12 +67,12 @@ async fn a_task_that_speaks_https_is_checked_as_the_route_says() {
     let (_kept, http2) = refusing();
     let mut router = Router::start(Vec::new()).await;
     let dir = router.dir.path().to_owned();
-    let ca_key = rcgen::KeyPair::generate().unwrap();
+    let ca_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut ca = rcgen::CertificateParams::default();
     ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     ca.distinguished_name.push(rcgen::DnType::CommonName, "CA");
     let ca = rcgen::CertifiedIssuer::self_signed(ca, ca_key).unwrap();
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let own = rcgen::CertificateParams::new([HOST.into()]).unwrap().signed_by(&key, &ca).unwrap().pem();
     std::fs::write(dir.join("own.pem"), own.clone() + &key.serialize_pem()).unwrap();
     let server = format!(

@@ -37,7 +37,7 @@ async fn only_an_acme_server_gets_the_certificate_of_a_challenge() {
     let mut router = Router::start(vec![route(&[echo("a").await])]).await;
     let mut params = rcgen::CertificateParams::new([HOST.to_owned()]).unwrap();
     params.custom_extensions.push(rcgen::CustomExtension::new_acme_identifier(&[7; 32]));
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let chain = params.self_signed(&key).unwrap().pem();
     let challenge = Certificate { names: vec![HOST.into()], chain: chain.clone(), key: key.serialize_pem() };
     router.change(|config| config.tls_challenges = vec![challenge]).await;

@@ -106,7 +106,7 @@ fn params(names: &[&str], days: u32) -> Result<CertificateParams, Error> {
 
 /// A new internal CA.
 pub(super) fn authority() -> Result<Pair, Error> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = params(&[], AUTHORITY_DAYS)?;
     let mark: String = hex::encode(Sha256::digest(key.public_key_raw())).chars().take(16).collect();
     params.distinguished_name.push(DnType::CommonName, format!("Roadstead routes CA {mark}"));
@@ -118,7 +118,7 @@ pub(super) fn authority() -> Result<Pair, Error> {
 /// A server's certificate from the internal CA.
 pub(super) fn issue(authority: &Pair, host: &str) -> Result<Pair, Error> {
     let issuer = Issuer::from_ca_cert_pem(&authority.chain, KeyPair::from_pem(&authority.key)?)?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = params(&[host], LEAF_DAYS)?;
     params.distinguished_name.push(DnType::OrganizationName, "Roadstead route");
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -129,7 +129,7 @@ pub(super) fn issue(authority: &Pair, host: &str) -> Result<Pair, Error> {
 
 /// The answer to a TLS-ALPN-01 challenge, from the SHA-256 of its key authorization.
 pub(super) fn challenge(host: &str, digest: &[u8]) -> Result<Pair, Error> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = params(&[host], 1)?;
     params.distinguished_name.push(DnType::OrganizationName, "ACME challenge");
     params.custom_extensions = vec![CustomExtension::new_acme_identifier(digest)];
@@ -138,7 +138,7 @@ pub(super) fn challenge(host: &str, digest: &[u8]) -> Result<Pair, Error> {
 
 /// A new private key in PEM.
 pub(super) fn new_key() -> Result<String, Error> {
-    Ok(KeyPair::generate()?.serialize_pem())
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem())
 }
 
 /// A certificate request in DER, for a key in PEM.
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn the_identifier_of_a_certificate_keeps_the_leading_zero_of_its_serial_number() {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = params(&["shop.test"], 1).unwrap();
         params.serial_number = Some(0x8765_4321.into());
         params.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(vec![0xfb, 0xff, 0xfe]);

@@ -39,7 +39,8 @@ impl Bundle {
             })?,
             None => archive::refuse_terminal()?,
         }
-        let key = KeyPair::generate().map_err(|error| CommandError::internal(error.to_string()))?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .map_err(|error| CommandError::internal(error.to_string()))?;
         Ok(Self { directory, key })
     }
 

@@ -11,7 +11,7 @@ use super::*;
 
 /// Answers each connection with the next of `answers`, and returns what it was asked.
 fn server(answers: Vec<(u16, Value)>) -> (Api, JoinHandle<Vec<String>>) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate =
         CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap().self_signed(&key).unwrap();
     let account = tempfile::tempdir().unwrap();
