@@ -101,12 +101,9 @@ impl Drill<'_, '_> {
         let mut init = Daemon(spares[0].command(&words(&init)).spawn().expect("ctl starts"));
         let copy = Ctl::new(&hosts[0], spares[0].root());
         for (number, spare) in spares.iter().enumerate().skip(1) {
-            let token = copy.wait_for_success("cluster token");
-            spare.run(&format!(
-                "cluster join --replace n{number} --token {} {}",
-                token.trim(),
-                hosts[0].address()
-            ));
+            let said = copy.wait_for_success("cluster token");
+            let token = said.lines().next().expect("the token comes first");
+            spare.run(&format!("cluster join --replace n{number} --token {token} {}", hosts[0].address()));
         }
         init.0.wait().expect("it is our child");
 
@@ -150,6 +147,7 @@ impl Drill<'_, '_> {
         let _forge = Daemon(serve.expect("busybox starts"));
 
         self.ctl("user create ci --role operator --stack feed --no-bundle");
+        self.ctl("user allow ci --add image=busybox");
         let url = format!("http://{}:8000/cgi-bin/git/feed/.git", laptop.address());
         self.ctl(&format!("stack follow feed {url} --allow-http --branch main --as ci --interval 5s"))
             .expect("it deploys");
@@ -164,7 +162,7 @@ impl Drill<'_, '_> {
             self.app.cluster.controllers.kill(0, "KILL");
             push(4, "data");
             self.restore_from(&destination);
-            self.app.laptop.wait_for_success("exec feed_db.1 grep -q V=4 /proc/1/environ");
+            self.app.laptop.wait_for_success("exec feed_db.1 grep -q V=4 /proc/self/environ");
         }
         self.app.sh("feed_db.1", "test -e /data/rows");
 
