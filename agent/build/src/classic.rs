@@ -63,7 +63,6 @@ impl Classic {
     }
 
     /// All that is to be printed is in the logs of these events.
-    #[must_use]
     pub fn progress(&self) -> Replies<StatusResponse> {
         self.bridge.build.progress.follow()
     }

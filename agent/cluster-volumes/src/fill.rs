@@ -121,8 +121,8 @@ impl ClusterVolumes {
                 if error.is_full() && stored.image.size().is_some() && !restic::keeps_holes().await => {}
             Err(Fault::Storage(error @ Error::Tool { .. })) if !error.is_full() => {
                 return Err(Fault::refused(format!(
-                    "the backup of volume {0} cannot be restored, and nothing was replaced. `ctl backup verify --volume {0}` \
-                     tells whether it is damaged; another one from `ctl backup ls --volume {0}` may be intact. {error}",
+                    "the backup of volume {0} cannot be restored, and nothing was replaced. It may be damaged: try another one from \
+                     `ctl backup ls --volume {0}`, with `ctl backup restore {0}@ID`. {error}",
                     origin.volume
                 )));
             }

@@ -39,7 +39,7 @@ impl ClusterVolumes {
         let containers = self.0.engine.list_where(|config| config.task.is_some());
         Inventory {
             volumes,
-            rehearsal: self.0.rehearsal.on_disk(),
+            required_lineage: self.identity().map_or(0, |node| self.0.lineage.required(&node)),
             tasks: containers.iter().filter_map(|container| self.running_task(container)).collect(),
         }
     }

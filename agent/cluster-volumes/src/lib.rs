@@ -6,7 +6,7 @@
 //! controllers ◄── reports, lease renewals
 //! ```
 //!
-//! Nothing is stored here but the engine's mark on each volume, the hooks that backups owe, and the mark of a rehearsal, so an agent that was killed goes on from what it finds.
+//! Nothing is stored here but the engine's mark on each volume, the hooks that backups owe, and the lineage of a restored cluster, so an agent that was killed goes on from what it finds.
 #![forbid(unsafe_code)]
 
 mod api;
@@ -20,9 +20,10 @@ mod eviction;
 mod fill;
 mod holder;
 mod inventory;
+mod lineage;
 mod mount_points;
 mod pull;
-mod rehearsal;
+
 mod repository;
 mod room;
 mod round;
@@ -191,7 +192,7 @@ struct Shared {
     /// The repositories whose old backups could not be deleted at the last attempt.
     failed_cleanups: Mutex<BTreeSet<String>>,
     mount_points: MountPoints,
-    rehearsal: rehearsal::Rehearsal,
+    lineage: lineage::Lineage,
 }
 
 fn on_disk(stored: Option<&Stored>) -> OnDisk {
@@ -223,7 +224,7 @@ impl ClusterVolumes {
     pub fn new(engine: Engine, fetcher: Fetcher) -> Self {
         Self(Arc::new(Shared {
             mount_points: MountPoints::load(&engine.config().data_dir),
-            rehearsal: rehearsal::Rehearsal::new(&engine.config().data_dir),
+            lineage: lineage::Lineage::new(&engine.config().data_dir),
             engine,
             fetcher,
             assigned: watch::Sender::default(),
@@ -252,7 +253,9 @@ impl ClusterVolumes {
     /// Takes what the controller said. Without a list, a complete set of assignments has no volumes.
     pub fn tell(&self, told: Option<VolumeAssignments>, is_complete: bool) {
         let Some(told) = told.or_else(|| is_complete.then(VolumeAssignments::default)) else { return };
-        self.0.rehearsal.tell(&told);
+        if let Ok(node) = self.identity() {
+            self.0.lineage.tell(&node, &told);
+        }
         self.0
             .knows_disks
             .send_if_modified(|known| std::mem::replace(known, told.knows_disks) != *known || is_complete);
@@ -298,7 +301,7 @@ impl ClusterVolumes {
         loop {
             let names: Vec<String> =
                 changes.borrow_and_update().iter().flat_map(BTreeMap::keys).cloned().collect();
-            self.settle_rehearsal().await;
+            self.settle_lineage().await;
             for name in names.into_iter().filter(|name| running.insert(name.clone())) {
                 let this = self.clone();
                 workers.spawn(async move {

@@ -119,6 +119,16 @@ impl ClusterVolumes {
         tracing::info!(volume = first.name, %fault, "cannot fetch a volume");
         puller.client = None;
         puller.began = None;
+
+        // Restored controllers know no copy, and take a lost holder for alive for a while.
+        let is_unknown = first.r#move.is_none() && group.iter().any(|member| member.snapshot.is_empty());
+        if is_unknown
+            && fault.is_interruption()
+            && let Err(fault) = self.tell_age(group).await
+        {
+            tracing::info!(volume = first.name, %fault, "cannot tell the age of a copy");
+        }
+
         let is_lasting = puller.failing_since.get_or_insert_with(Instant::now).elapsed() > MAX_SILENCE;
         let kind = match &first.r#move {
             _ if fault.is_interruption() && !is_lasting => return RETRY,

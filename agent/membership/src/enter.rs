@@ -39,6 +39,12 @@ impl Shared {
         let running = &mut *self.running.lock().await;
         let asked = request.node.clone().unwrap_or_default();
         let is_recovery = request.force_new_cluster && self.controller.has_data() && !self.is_clone();
+        if request.force_new_cluster && !is_recovery && running.is_some() && !self.is_clone() {
+            return Err(Status::already_exists(
+                "this node is already in a cluster, as a worker, and only a manager can go on alone. If all managers are \
+                 lost, run here: ctl cluster init --restore DESTINATION --secret-file FILE",
+            ));
+        }
         if !is_recovery {
             self.check_alone(running.as_ref())?;
         }

@@ -76,7 +76,7 @@ impl NodeLink for LinkApi {
         if let Some(address) = announced.first().filter(|_| is_later_copy) {
             let summary = format!(
                 "a copy of this cluster that was restored from its backup runs at {address}. Replace no node until you have \
-                 ended one of the two, with `ctl cluster leave --force` on its hosts"
+                 ended one of the two, with `ctl cluster leave --force` on its hosts. This warning stays for ten more minutes"
             );
             problems::incident(link::LATER_COPY, summary);
         }

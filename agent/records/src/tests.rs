@@ -183,7 +183,7 @@ async fn write_until_killed(dir: &std::path::Path) {
     let mut notes =
         std::fs::OpenOptions::new().create(true).append(true).open(dir.join("acknowledged")).unwrap();
     let first = records.table("n").scan::<u64>().await.unwrap().len() as u64;
-    for n in first.. {
+    for n in first..u64::MAX {
         records.table("n").put(&n.to_string(), &n, Durability::Synced).await.unwrap();
         // In one write: a kill before the newline would join this number with the next round's first.
         notes.write_all(format!("{n}\n").as_bytes()).unwrap();

@@ -18,7 +18,9 @@ impl Counter {
     /// `None` if there are `max` already.
     pub(crate) fn add(&self, max: usize) -> Option<Counted> {
         let before = self.0.fetch_add(1, Relaxed);
-        Some(Counted(self.0.clone())).filter(|_| before < max)
+        // If it is one too many, dropping it takes it off again.
+        let counted = Counted(self.0.clone());
+        (before < max).then_some(counted)
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::command::Command;
 use crate::object::preview::Preview;
 use crate::object::start_check::Phase;
-use crate::object::{Node, StackRevision, StackState, StackStep, Task};
+use crate::object::{Node, Stack, StackRevision, StackState, StackStep, Task};
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::protection;
@@ -69,23 +69,25 @@ pub fn removals(state: &State, now: Timestamp) -> impl Iterator<Item = Command> 
         expiry(state, &stack.name).is_some_and(|at| at <= now)
             && stack.revisions.last().is_none_or(|last| last.state != StackState::Removing)
     });
-    expired.map(move |stack| {
-        let revision = StackRevision {
-            user: USER.to_owned(),
-            started_at: now,
-            state: StackState::Removing,
-            ..StackRevision::default()
-        };
-        let step =
-            StackStep::Begin { revision: Box::new(revision), before: Arc::default(), pending: [].into() };
-        Command::ChangeStack {
-            name: stack.name.clone(),
-            version: stack.version,
-            step,
-            commands: Vec::new(),
-            at: now,
-        }
-    })
+    expired.map(move |stack| removal(stack, now))
+}
+
+/// The command that starts to remove a preview.
+pub(crate) fn removal(stack: &Stack, now: Timestamp) -> Command {
+    let revision = StackRevision {
+        user: USER.to_owned(),
+        started_at: now,
+        state: StackState::Removing,
+        ..StackRevision::default()
+    };
+    let step = StackStep::Begin { revision: Box::new(revision), before: Arc::default(), pending: [].into() };
+    Command::ChangeStack {
+        name: stack.name.clone(),
+        version: stack.version,
+        step,
+        commands: Vec::new(),
+        at: now,
+    }
 }
 
 /// Has the preview of a closed pull request expire. If it was never deployed, nodes may still have its checkout and images.

@@ -119,6 +119,11 @@ pub fn lineage_id(state: &State) -> u64 {
     }
 }
 
+/// The IDs of the lineages that the cluster was restored from.
+pub fn ancestors(state: &State) -> impl Iterator<Item = u64> {
+    state.protection.lineage.iter().flat_map(|lineage| &lineage.ancestors).map(|ancestor| ancestor.id)
+}
+
 /// The log entry for a step.
 #[must_use]
 pub fn command(change: RecoveryChange, at: Timestamp) -> Command {

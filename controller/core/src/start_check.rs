@@ -14,6 +14,7 @@ mod judge;
 use std::time::Duration;
 
 use crate::command::Command;
+use crate::object::StackState;
 use crate::object::start_check::{Change, Outcome, Phase, StartCheck, Step};
 use crate::preview;
 use crate::state::State;
@@ -122,6 +123,33 @@ pub fn due(state: &State, now: Timestamp) -> impl Iterator<Item = &String> {
     let idle =
         state.start_checks().filter(|(name, check)| check.phase.is_none() && state.stack(name).is_some());
     idle.filter(move |(_, check)| next_at(check, now).is_some_and(|at| at <= now)).map(|(name, _)| name)
+}
+
+/// The previews of the checks in progress.
+pub fn previews(state: &State) -> impl Iterator<Item = &String> {
+    state.start_checks().filter_map(|(_, check)| match check.phase.as_ref()? {
+        Phase::Preparing => None,
+        Phase::Starting(started) => Some(&started.preview),
+        Phase::Removing { preview } => Some(preview),
+    })
+}
+
+/// The commands that cancel all checks in progress and remove their previews. In a restored State they are long over.
+#[must_use]
+pub fn abandon_all(state: &State, now: Timestamp) -> Vec<Command> {
+    let mut commands = Vec::new();
+    for (stack, check) in state.start_checks() {
+        if matches!(check.phase, Some(Phase::Preparing | Phase::Starting(_))) {
+            commands.push(command(stack, Step::Cancel { number: check.number }, now));
+        }
+    }
+
+    for stack in previews(state).filter(|name| state.is_preview(name)).filter_map(|name| state.stack(name)) {
+        if stack.revisions.last().is_none_or(|last| last.state != StackState::Removing) {
+            commands.push(preview::removal(stack, now));
+        }
+    }
+    commands
 }
 
 /// The log entry for a step.

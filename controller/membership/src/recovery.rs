@@ -216,6 +216,7 @@ pub async fn plan(source: &Source, is_rehearsal: bool) -> Result<RestorePlan, Re
         backup: source.id().to_owned(),
         backup_at_ms: source.options.backup_at.0,
         is_earlier: source.options.is_earlier,
+        takes_latest: source.options.is_latest,
         stacks: count(state.stacks().count()),
         services: count(state.services().count()),
         nodes: hosts.describe(state, source.options.is_latest),

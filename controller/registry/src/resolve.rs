@@ -109,7 +109,7 @@ pub async fn source(context: &Context, asked: Asked<'_>) -> Result<(ImageSource,
                 }
                 // With a digest here, tasks get the image from other nodes. One that a user merely names is not enough.
                 let is_shown = found.confirmed || distribution::public_twin(&state, image).is_some();
-                digest = Some(found.digest).filter(|_| !is_pinned || is_shown && same.is_none());
+                digest = (!is_pinned || is_shown && same.is_none()).then_some(found.digest);
             }
             Err(failure) if !is_pinned => {
                 if let Some(twin) =

@@ -113,6 +113,7 @@ pub fn volume_assignments(state: &State, node: &NodeId) -> v1::VolumeAssignments
         users: users.collect(),
         knows_disks: state.records_disks(),
         lineage: controller_core::recovery::lineage_id(state),
+        ancestors: controller_core::recovery::ancestors(state).collect(),
         is_rehearsal: controller_core::recovery::is_rehearsal(state),
     }
 }

@@ -51,10 +51,11 @@ fn running_task(task: v1::RunningTask) -> Option<RunningTask> {
     })
 }
 
-/// The volumes and tasks of a node. Those of another cluster's rehearsal have the right IDs, but not the real data.
+/// The volumes and tasks of a node. Those of another copy of the cluster have the right IDs, but not the real data.
 #[must_use]
 pub fn inventory(state: &State, inventory: v1::Inventory) -> Inventory {
-    if ![0, recovery::lineage_id(state)].contains(&inventory.rehearsal) {
+    let mut accepted = [0, recovery::lineage_id(state)].into_iter().chain(recovery::ancestors(state));
+    if !accepted.any(|lineage| lineage == inventory.required_lineage) {
         return Inventory { volumes: Vec::new(), tasks: Vec::new() };
     }
 
@@ -99,7 +100,7 @@ mod tests {
         let volumes = vec![volume("../etc", 1), volume("data", 2), volume("huge", u64::MAX)];
         let found = inventory(
             &State::new(),
-            v1::Inventory { volumes, tasks: vec![v1::RunningTask::default()], rehearsal: 0 },
+            v1::Inventory { volumes, tasks: vec![v1::RunningTask::default()], required_lineage: 0 },
         );
         assert_eq!(found.volumes.iter().map(|volume| volume.id).collect::<Vec<_>>(), [2]);
         assert_eq!(found.volumes[0].labels.keys().collect::<Vec<_>>(), [STACK_LABEL]);

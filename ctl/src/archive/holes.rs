@@ -33,8 +33,8 @@ pub(super) fn read_list(source: &mut impl Read, size: u64) -> io::Result<Parts> 
             }
         }
     }
-    let pairs = numbers.get(1..).unwrap_or_default().chunks_exact(2);
-    let parts: Parts = pairs.filter_map(|pair| Some((*pair.first()?, *pair.last()?))).collect();
+    let pairs = numbers.get(1..).unwrap_or_default().as_chunks().0;
+    let parts: Parts = pairs.iter().map(|&[place, length]| (place, length)).collect();
     let mut end = 0_u64;
     for (place, length) in &parts {
         let next = place.checked_add(*length).filter(|next| *place >= end && *next <= size);

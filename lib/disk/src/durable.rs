@@ -24,9 +24,19 @@ pub fn replace_file_via(path: &Path, temporary: &Path, parts: &[&[u8]]) -> io::R
         let _ = fs::remove_file(temporary);
         return Err(error);
     }
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()?;
+    sync_directory_of(path)?;
     Ok(file)
+}
+
+/// Removes a file so that no power cut brings it back. That needs no room on the disk.
+pub fn remove_file(path: &Path) -> io::Result<()> {
+    fs::remove_file(path)?;
+    sync_directory_of(path)
+}
+
+fn sync_directory_of(path: &Path) -> io::Result<()> {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 #[cfg(test)]

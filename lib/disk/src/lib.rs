@@ -19,7 +19,7 @@ use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open};
 use rustix::io::Errno;
 use tracing::{debug, warn};
 
-pub use self::durable::{replace_file, replace_file_via};
+pub use self::durable::{remove_file, replace_file, replace_file_via};
 pub use self::room::{Amount, Level, Room};
 
 /// Size of one file of the reserve. Whoever filled the disk may take what is left of it a moment later.

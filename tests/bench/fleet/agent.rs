@@ -109,7 +109,7 @@ impl Agent {
         let host = Arc::<Mutex<Host>>::default();
         let shared = Arc::clone(&host);
         let task = tokio::spawn(async move {
-            for attempt in number.. {
+            for attempt in number..usize::MAX {
                 session(cluster.channel(attempt, Some(&identity)), &shared).await;
                 sleep(Duration::from_millis(200 + number as u64 % 500)).await;
             }

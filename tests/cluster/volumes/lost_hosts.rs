@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use itest::ctl::{Ctl, text, words};
 use itest::host::{Host, Lan};
+use itest::programs::Daemon;
 use itest::solo::Solo;
 use itest::{programs, stand_ins, wait};
 use serde_json::Value;
@@ -331,6 +332,102 @@ fn what_a_rehearsal_has_left_on_a_host_never_counts_as_the_real_data() {
         spare.expect_rows("monday tuesday");
         assert_eq!(spare.run("exec shop_db.1 cat /cache/rows"), "monday\ntuesday\n");
         spare.wait_for_success("volume inspect --node one shop_data.rehearsal-2");
+    });
+}
+
+#[test]
+fn the_host_of_an_abandoned_copy_brings_none_of_its_data_into_the_real_cluster() {
+    with_site(|site| {
+        let [one, two] = site.start_cluster("one");
+        let spare = site.new_server("spare");
+        site.restore(&spare, "--rehearse --replace one ");
+        spare.expect_rows("monday");
+        spare.add_row("copy");
+        one.add_row("tuesday");
+        one.run("backup create");
+
+        let (_, said) = spare.refused(&words("cluster take-over"));
+        assert!(said.contains("of the old cluster is alive"), "{said}");
+        spare.run("cluster take-over --force");
+        spare.run("backup create");
+        spare.agent.run("cluster leave --force");
+
+        let database = one.containers();
+        site.lan.plug(two.host, false);
+        drop(two);
+        one.wait_for_finding("node-down");
+        spare.join(&one, "--replace two ");
+
+        wait::until("the copy's volume is set aside", TIMEOUT, || {
+            let volumes = spare.agent.run("volume ls");
+            if volumes.contains("shop_data.kept-") { Ok(()) } else { Err(volumes) }
+        });
+        one.expect_rows("monday tuesday");
+        assert_eq!(one.containers(), database);
+    });
+}
+
+#[test]
+fn a_recovery_does_not_bring_back_the_preview_of_a_start_check() {
+    with_site(|site| {
+        let [one, _two] = site.start_cluster("one");
+        // The backup lacks this file, so the check's copy stays starting.
+        one.run("exec shop_db.1 touch /data/ready");
+        let health = "healthcheck: {test: test -e /data/ready, interval: 1s, start_period: 1h}";
+        let addition = site.write("health.yaml", format!("services: {{db: {{{health}}}}}"));
+        one.run(&format!("deploy --yes -p shop -f {}/compose.yaml -f {addition}", site.root.display()));
+
+        let _check = Daemon(one.command(&words("backup verify --start shop")).spawn().expect("ctl starts"));
+        one.wait_for_success("volume inspect shop-verify-1_data");
+        one.run("backup create");
+        one.run("volume inspect shop-verify-1_data");
+
+        let spare = site.new_server("spare");
+        let (code, said) = site.restore(&spare, "--rehearse ");
+        assert!(code == 0 && !said.contains("shop-verify"), "{code}: {said}");
+        wait::until("the preview is gone", TIMEOUT, || {
+            let services = spare.run("service ls");
+            if services.contains("shop-verify") { Err(services) } else { Ok(()) }
+        });
+    });
+}
+
+#[test]
+fn a_copy_on_the_worker_is_known_before_its_holder_counts_as_down() {
+    with_site(|site| {
+        let [one, two] = site.start_cluster("one");
+        let stack = format!(
+            "services: {{db: {{image: {}, command: sleep 9999, init: true, volumes: ['data:/data']}}}}
+volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every: 1s}}}}}}",
+            site.image
+        );
+        one.run("node pause two");
+        one.run(&format!("deploy --yes -p pay -f {}", site.write("pay.yaml", stack)));
+        one.run("node activate two");
+        one.run("backup create");
+
+        let age_of_copy = |manager: &Server<'_>| {
+            let rows = manager.try_json(&words("volume ls --cluster"))?;
+            let row = rows.as_array().into_iter().flatten().find(|row| row["name"] == "pay_data");
+            row.and_then(|row| row["cluster"]["copies"][0]["age_ms"].as_u64()).ok_or_else(|| rows.to_string())
+        };
+        one.run("exec pay_db.1 touch /data/after-the-backup");
+        let written = Instant::now();
+        wait::until("the copy is current", TIMEOUT, || {
+            let since = written.elapsed();
+            if Duration::from_millis(age_of_copy(&one)?) < since { Ok(()) } else { Err(String::new()) }
+        });
+
+        let (_, said) = two.agent.refused(&words("cluster init --force-new-cluster"));
+        assert!(said.contains("as a worker") && said.contains("--restore"), "{said}");
+        site.lose(one, &two);
+        site.restore(&two, "");
+        wait::until("the copy is known", TIMEOUT, || age_of_copy(&two));
+        assert_eq!(two.findings("node-down"), Ok(Vec::new()));
+
+        let spare = site.new_server("spare");
+        spare.join(&two, "--replace one ");
+        two.wait_for_success("exec pay_db.1 test -e /data/after-the-backup");
     });
 }
 

@@ -36,7 +36,6 @@ impl Allowance {
         }
     }
 
-    #[expect(clippy::print_stdout, reason = "asked for with ROADSTEAD_BESIDE")]
     pub(crate) fn judge(&mut self, asked: &str, differences: &[Difference]) {
         let any = |patterns: &[String], text: &str| patterns.iter().any(|pattern| fits(pattern, text));
         for difference in differences {

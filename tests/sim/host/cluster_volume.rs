@@ -254,7 +254,7 @@ impl World {
             Step::Promote => {
                 let data = match volume.is_image {
                     true => volume.snapshots.get(&assigned.snapshot).cloned(),
-                    false => Some(volume.data.clone()).filter(|_| !volume.is_torn),
+                    false => (!volume.is_torn).then(|| volume.data.clone()),
                 };
                 histories.begins(live.epoch_of(name), data.as_ref().map(|data| data.content))?;
                 volume.data = data.unwrap_or_default();

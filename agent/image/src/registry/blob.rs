@@ -88,7 +88,7 @@ impl Download<'_> {
         let parts = Parts { registry: self.registry, target, path: &path, what: &what, from, size };
         let large = self.missing() >= segment.saturating_mul(parts::LARGE);
         let last = large.then(|| parts.last(from));
-        let range = Some((from, last)).filter(|_| large || from > 0);
+        let range = (large || from > 0).then_some((from, last));
         let request = Request { range, ..Request::get(&target.origin, &path, &what) };
         let response = self.registry.send(target, &request).await;
         let mut response = response.map_err(|failure| failure.explained(&target.origin, &what))?;

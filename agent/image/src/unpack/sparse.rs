@@ -160,7 +160,7 @@ impl Old {
     }
 
     fn add(&mut self, places: &[u8], more: &[u8]) -> Result<bool, String> {
-        for place in places.chunks_exact(PLACE) {
+        for place in places.as_chunks::<PLACE>().0 {
             if place.iter().all(|byte| *byte == 0) {
                 self.is_over = true;
                 continue;

@@ -292,6 +292,21 @@ fn a_cancelled_check_removes_its_preview_and_has_no_result() {
 }
 
 #[test]
+fn a_restored_state_abandons_the_check_that_was_in_progress() {
+    let mut cluster = database_and_web();
+    start(&mut cluster);
+
+    for command in start_check::abandon_all(&cluster.state, cluster.now) {
+        cluster.must(&command);
+    }
+    proceed(&mut cluster, 30);
+
+    assert_eq!(next(&cluster), Next::Close);
+    assert!(cluster.state.volume("app-verify-1_data").is_none());
+    assert!(cluster.state.volume("app_data").is_some());
+}
+
+#[test]
 fn a_schedule_begins_at_once_then_waits_its_interval_and_is_overdue_a_day_later() {
     let mut cluster = database_and_web();
     let is_due =

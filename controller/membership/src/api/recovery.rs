@@ -70,7 +70,11 @@ impl Recoveries for Context {
         }
 
         let command = recovery::command(RecoveryChange::TakeOver, clock());
-        self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        if request.get_ref().dry_run {
+            try_apply(&mut state.clone(), &command).map_err(ApiError::from)?;
+        } else {
+            self.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        }
         Ok(Response::new(v1::TakeOverResponse {}))
     }
 }

@@ -8,7 +8,7 @@ use controller_ca::node_client::{Destination, NodeClients};
 use controller_ca::tls::{self, OwnCertificate};
 use controller_ca::{Ca, Role};
 use controller_core::lost_hosts::volumes;
-use controller_core::{NodeId, State, Volume};
+use controller_core::{NodeId, State, Volume, start_check};
 use futures::{StreamExt as _, stream};
 use proto::v1::controller_entry_client::ControllerEntryClient;
 use proto::v1::lost_volume::Source;
@@ -109,7 +109,7 @@ pub(crate) async fn living_former_nodes(clients: &NodeClients, state: &State) ->
 pub(crate) fn lost_node(state: &State, name: &str, may_take_copy: impl Fn(&NodeId) -> bool) -> v1::LostNode {
     let mut all: Vec<v1::LostVolume> = state
         .volumes()
-        .filter(|volume| volume.node_name == name)
+        .filter(|volume| volume.node_name == name && !is_of_start_check(state, volume))
         .map(|volume| lost_volume(state, volume, &may_take_copy))
         .collect();
 
@@ -119,6 +119,10 @@ pub(crate) fn lost_node(state: &State, name: &str, may_take_copy: impl Fn(&NodeI
         }
     }
     v1::LostNode { name: name.to_owned(), volumes: all, ..v1::LostNode::default() }
+}
+
+fn is_of_start_check(state: &State, volume: &Volume) -> bool {
+    start_check::previews(state).any(|preview| *preview == volume.ownership.stack)
 }
 
 fn lost_volume(state: &State, volume: &Volume, may_take_copy: impl Fn(&NodeId) -> bool) -> v1::LostVolume {

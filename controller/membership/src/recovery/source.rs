@@ -13,7 +13,7 @@ use controller_core::command::protection::ProtectionChange;
 use controller_core::object::recovery::RecoveryOptions;
 use controller_core::object::volume::Volume;
 use controller_core::volume::protection::{self, places};
-use controller_core::{Command, Timestamp, apply, recovery};
+use controller_core::{Command, Timestamp, apply, recovery, start_check};
 use controller_volumes::protection::{IMAGES_REPOSITORY, STATE_REPOSITORY, seal, secret};
 use serde::Deserialize;
 
@@ -51,6 +51,15 @@ impl Snapshot {
     fn title(&self) -> String {
         let time = self.time.parse::<jiff::Timestamp>().unwrap_or_default();
         format!("{} of {time:.0}", self.short_id)
+    }
+
+    /// The ID of a lineage is the time at which it began, by which users can tell a copy from its original.
+    fn title_with_cluster(&self) -> String {
+        let began = i64::try_from(self.lineage()).ok().filter(|_| self.lineage() != UNTAGGED);
+        match began.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()) {
+            Some(began) => format!("{} (its cluster was created or restored at {began:.0})", self.title()),
+            None => self.title(),
+        }
     }
 }
 
@@ -156,8 +165,8 @@ fn choose<'a>(all: &'a [Snapshot], id: Option<&str>) -> Result<(&'a Snapshot, Re
         (None, Some(other)) => {
             return Err(format!(
                 "it has backups of several clusters; name one with --backup, such as {} or {}",
-                newest.title(),
-                other.title()
+                newest.title_with_cluster(),
+                other.title_with_cluster()
             ));
         }
         (None, None) => newest,
@@ -199,6 +208,9 @@ impl Source {
         // The store may have moved, or have other keys by now.
         let found = ProtectionChange::FoundAt { to: destination.to_owned(), secret: seal(&ca, secret)? };
         apply(&mut saved.state, &Command::ChangeProtection { change: Box::new(found), at: clock() });
+        for command in start_check::abandon_all(&saved.state, clock()) {
+            apply(&mut saved.state, &command);
+        }
         Ok(Self { saved, options, ca, chosen, all })
     }
 

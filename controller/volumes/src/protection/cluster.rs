@@ -168,7 +168,8 @@ async fn save_images_and_state(
     let retry = made.retry.take().unwrap_or_default();
 
     if let Err(error) = save_state(context, state.clone(), made, false).await {
-        made.error = format!("state: {error}");
+        errors.insert(0, format!("state: {error}"));
+        made.error = errors.join("; ").chars().take(MAX_ERROR_CHARS).collect();
         made.state_checksum = 0;
         made.retry = Some(Retry { lacks_state: true, ..retry });
         return;

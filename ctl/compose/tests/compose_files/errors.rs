@@ -72,6 +72,11 @@ fn small_files_cannot_expand_without_end() {
 }
 
 #[test]
+fn an_alias_to_an_earlier_document_is_no_error() {
+    assert!(load("x-image: &image nginx\n---\nservices: {web: {image: *image}}").is_ok());
+}
+
+#[test]
 fn damaged_files_never_panic() {
     const PIECES: [&str; 22] = [
         "",

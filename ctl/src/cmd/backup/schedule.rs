@@ -128,7 +128,11 @@ fn status_lines(status: &GetBackupPolicyResponse) -> Vec<String> {
         lines.push(format!("destination:  {}", policy.to));
         lines.push(format!("every:        {every}"));
         lines.push(format!("keep:         {keep}"));
-        lines.push(format!("last backup:  {last}"));
+        if status.lacks_state {
+            lines.push(format!("last attempt: {last}; it failed, and `ctl backup ls` lists what exists"));
+        } else {
+            lines.push(format!("last backup:  {last}"));
+        }
         if status.is_held {
             lines.push("next backup:  none during a recovery or a rehearsal; see `ctl status`".to_owned());
         } else {

@@ -181,6 +181,11 @@ fn plan_lines(
         lines.extend(recovery::volume_lines(node, now_ms).iter().map(|line| format!("    {line}")));
     }
 
+    if plan.takes_latest && plan.nodes.iter().any(|node| !node.answers && !node.volumes.is_empty()) {
+        lines.push(
+            "A volume that was backed up again after this state was saved gets that later backup.".to_owned(),
+        );
+    }
     if !plan.passed_over.is_empty() {
         lines.push(format!(
             "This state stems from a restore to an earlier time. If that was a mistake, take backup {} with --backup.",
@@ -221,11 +226,14 @@ async fn check_no_later_backup(global: &Global) -> Result<(), CommandError> {
 }
 
 pub(super) async fn take_over(global: &Global, force: bool) -> Result<(), CommandError> {
+    let mut client = recovery::client(global).await?;
     if !force {
+        // Old hosts that are alive are the graver reason, so they are named first.
+        client.take_over(TakeOverRequest { force, dry_run: true }).await?;
         check_no_later_backup(global).await?;
     }
 
-    recovery::client(global).await?.take_over(TakeOverRequest { force }).await?;
+    client.take_over(TakeOverRequest { force, dry_run: false }).await?;
     output::note(
         "this cluster is the real one now: it makes backups, sends alerts, runs jobs, follows git and orders certificates",
     );

@@ -46,7 +46,7 @@ impl Drill<'_, '_> {
         self.is_settled = false;
         self.settle();
 
-        let lost = Some(self.any_holder()).filter(|_| self.rng.percent(50));
+        let lost = self.rng.percent(50).then(|| self.any_holder());
         let late = Some(self.any_holder()).filter(|late| lost != Some(*late) && self.rng.percent(50));
         if let Some(node) = lost {
             for volume in self.data.keys().cloned().collect::<Vec<_>>() {

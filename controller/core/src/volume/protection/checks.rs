@@ -197,7 +197,7 @@ fn other_cluster(watched: &Watched<'_>, other: OtherCluster) -> Finding {
         severity,
         summary: format!(
             "{who} backs up to {destination}; neither restores or deletes the other's backups, but switch one off or \
-             give it a destination of its own"
+             give it a destination of its own. This ends three intervals after its last backup, and an hour at the earliest"
         ),
         command: watched.command("ls"),
         since: Some(other.at),

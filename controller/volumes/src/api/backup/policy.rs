@@ -42,6 +42,7 @@ pub(super) fn get(state: &State) -> v1::GetBackupPolicyResponse {
         unprotected: unprotected(state),
         outdated: outdated(state),
         problems: problems(state),
+        lacks_state: last.and_then(|last| last.retry.as_ref()).is_some_and(|retry| retry.lacks_state),
         is_held: recovery::is_held(state),
     }
 }
