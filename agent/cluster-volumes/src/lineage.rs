@@ -127,7 +127,8 @@ impl ClusterVolumes {
         }
 
         let wanted = (!told.ancestors.is_empty()).then_some(&told.owner);
-        if lineage.recorded().as_ref() == wanted {
+        let has_left = told.owner.lineage == 0;
+        if has_left || lineage.recorded().as_ref() == wanted {
             return Ok(());
         }
         match lineage.record(wanted) {

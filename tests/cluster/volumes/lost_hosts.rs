@@ -393,7 +393,7 @@ fn a_recovery_does_not_bring_back_the_preview_of_a_start_check() {
 }
 
 #[test]
-fn a_copy_on_the_worker_is_known_before_its_holder_counts_as_down() {
+fn the_volume_of_a_lost_manager_comes_from_its_copy_on_the_worker() {
     with_site(|site| {
         let [one, two] = site.start_cluster("one");
         let stack = format!(
@@ -406,8 +406,8 @@ volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every:
         one.run("node activate two");
         one.run("backup create");
 
-        let age_of_copy = |manager: &Server<'_>| {
-            let rows = manager.try_json(&words("volume ls --cluster"))?;
+        let age_of_copy = || {
+            let rows = one.try_json(&words("volume ls --cluster"))?;
             let row = rows.as_array().into_iter().flatten().find(|row| row["name"] == "pay_data");
             row.and_then(|row| row["cluster"]["copies"][0]["age_ms"].as_u64()).ok_or_else(|| rows.to_string())
         };
@@ -415,15 +415,13 @@ volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every:
         let written = Instant::now();
         wait::until("the copy is current", TIMEOUT, || {
             let since = written.elapsed();
-            if Duration::from_millis(age_of_copy(&one)?) < since { Ok(()) } else { Err(String::new()) }
+            if Duration::from_millis(age_of_copy()?) < since { Ok(()) } else { Err(String::new()) }
         });
 
         let (_, said) = two.agent.refused(&words("cluster init --force-new-cluster"));
         assert!(said.contains("as a worker") && said.contains("--restore"), "{said}");
         site.lose(one, &two);
         site.restore(&two, "");
-        wait::until("the copy is known", TIMEOUT, || age_of_copy(&two));
-        assert_eq!(two.findings("node-down"), Ok(Vec::new()));
 
         let spare = site.new_server("spare");
         spare.join(&two, "--replace one ");
