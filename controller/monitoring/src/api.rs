@@ -6,7 +6,7 @@ mod event;
 pub mod journal;
 pub(crate) mod usage;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use controller_api::{convert, find};
 use controller_base::caller::Caller;
@@ -14,7 +14,7 @@ use controller_base::clock::clock;
 use controller_consensus::store::settled;
 use controller_core::access::{Action, Object};
 use controller_core::health::Replicas;
-use controller_core::{ADMIN, UserRole};
+use controller_core::{ADMIN, ServiceId, State, UserRole, recovery};
 use controller_overlay::node_health;
 use futures::StreamExt as _;
 use proto::v1::cluster_status_server::ClusterStatus;
@@ -38,20 +38,31 @@ impl ClusterStatus for Context {
         let troubled = of_type("service").filter(|finding| finding.severity() > v1::Severity::Info);
         let troubled: BTreeSet<&str> = troubled.map(|finding| finding.object.as_str()).collect();
         let standing = visible().filter(|service| !service.spec.mode.is_job());
-        let replicas: Vec<Replicas<'_>> = standing.map(|service| Replicas::of(&state, service)).collect();
+        let unheard = Unheard::of(&state);
+        let mut running = 0;
+        let mut wanted = 0;
+        for service in standing {
+            let replicas = Replicas::of(&state, service);
+            running += replicas.running().saturating_sub(unheard.tasks_of(&service.id));
+            wanted += replicas.wanted();
+        }
+
         let is_stale = self.store.status().leader.is_none();
         let controllers = state.controllers().count();
         let reachable = if is_stale { 1 } else { controllers.saturating_sub(of_type("controller").count()) };
-        let healthy = visible().filter(|service| !troubled.contains(service.spec.name.as_str())).count();
+        let healthy = visible()
+            .filter(|service| {
+                !troubled.contains(service.spec.name.as_str()) && unheard.tasks_of(&service.id) == 0
+            })
+            .count();
+        let ready = state.nodes().filter(|node| node.is_ready()).count() - unheard.nodes;
+
         Ok(Response::new(v1::GetStatusResponse {
             now_ms: clock().0,
             controllers: Some(tally(reachable, controllers)),
-            nodes: Some(tally(state.nodes().filter(|node| node.is_ready()).count(), state.nodes().count())),
+            nodes: Some(tally(ready, state.nodes().count())),
             services: Some(tally(healthy, visible().count())),
-            tasks: Some(tally(
-                replicas.iter().map(Replicas::running).sum(),
-                replicas.iter().map(Replicas::wanted).sum(),
-            )),
+            tasks: Some(tally(running, wanted)),
             is_stale,
             findings,
         }))
@@ -111,6 +122,30 @@ impl ClusterStatus for Context {
     ) -> Reply<Responses<v1::FollowClusterEventsResponse>> {
         let caller = Caller::of(request.extensions())?;
         Ok(Response::new(event::follow(self, caller, request.into_inner())?))
+    }
+}
+
+/// What is up only according to a restored State, because its node has not answered since.
+#[derive(Default)]
+struct Unheard {
+    nodes: usize,
+    tasks: BTreeMap<ServiceId, usize>,
+}
+
+impl Unheard {
+    fn of(state: &State) -> Self {
+        let mut unheard = Self::default();
+        for node in recovery::awaited(state).filter(|node| node.is_ready()) {
+            unheard.nodes += 1;
+            for task in state.tasks_on_node(&node.id).filter(|task| task.takes_connections()) {
+                *unheard.tasks.entry(task.service).or_default() += 1;
+            }
+        }
+        unheard
+    }
+
+    fn tasks_of(&self, service: &ServiceId) -> usize {
+        self.tasks.get(service).copied().unwrap_or_default()
     }
 }
 

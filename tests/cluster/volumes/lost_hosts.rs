@@ -421,7 +421,8 @@ volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every:
         let (_, said) = two.agent.refused(&words("cluster init --force-new-cluster"));
         assert!(said.contains("as a worker") && said.contains("--restore"), "{said}");
         site.lose(one, &two);
-        site.restore(&two, "");
+        let (_, said) = site.restore(&two, "");
+        assert!(said.contains("nodes 1/2") && said.contains("tasks 0/2"), "{said}");
 
         let spare = site.new_server("spare");
         spare.join(&two, "--replace one ");

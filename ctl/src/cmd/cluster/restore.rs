@@ -183,7 +183,8 @@ fn plan_lines(
 
     if plan.takes_latest && plan.nodes.iter().any(|node| !node.answers && !node.volumes.is_empty()) {
         lines.push(
-            "A volume that was backed up again after this state was saved gets that later backup.".to_owned(),
+            "These times are as of that backup. A volume that has a later backup or copy gets that."
+                .to_owned(),
         );
     }
     if !plan.passed_over.is_empty() {

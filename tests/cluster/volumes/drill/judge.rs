@@ -22,9 +22,17 @@ fn advice(finding: &Value) -> impl Iterator<Item = String> {
     finding["command"]
         .as_str()
         .and_then(|command| command.strip_prefix("ctl "))
-        .map(str::to_owned)
+        .map(|command| in_project_folder(command, &text(finding, "object")))
         .into_iter()
         .chain(in_summary)
+}
+
+/// A bare `ctl deploy` is meant for the folder of the service's stack. Here all stacks share one.
+fn in_project_folder(command: &str, service: &str) -> String {
+    match service.split_once('_') {
+        Some((stack, _)) if command == "deploy" => format!("deploy --yes -p {stack} -f {stack}.yaml"),
+        _ => command.to_owned(),
+    }
 }
 
 impl Drill<'_, '_> {
