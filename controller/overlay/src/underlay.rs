@@ -1,7 +1,7 @@
 //! The leader's work on the network between the hosts: it ends a switch to encryption, and tells nodes that have lost
 //! the controllers where those are now.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -102,7 +102,8 @@ async fn record_rivals(context: &Context, connected: impl Iterator<Item = Destin
         })
     };
 
-    let rivals: BTreeSet<String> = connected.filter(is_unheard).map(|node| node.name).collect();
+    let rivals: BTreeMap<String, String> =
+        connected.filter(is_unheard).map(|node| (node.name, node.address)).collect();
     if rivals != full.rivals
         && let Err(error) =
             context.store.propose_checked(recovery::command(RecoveryChange::SetRivals(rivals), clock())).await

@@ -1,6 +1,6 @@
 //! The steps of a recovery, and of the replacement of a host. `recovery/apply.rs` checks each.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ pub enum RecoveryChange {
     /// A node that was given up or expected is back. `name` counts if it had none.
     ReadmitNode { id: NodeId, name: String },
     /// See [`FullRecovery::rivals`](crate::object::recovery::FullRecovery::rivals).
-    SetRivals(BTreeSet<String>),
+    SetRivals(BTreeMap<String, String>),
     /// A node has fetched the backup of a volume that waits, and that was made at `backup_at`.
     RestoreVolume { replacement: Replacement, backup_at: Timestamp },
     /// A volume that waits fails over to its copy, with the others of its group.

@@ -44,7 +44,7 @@ fn write(state: &mut State, change: &RecoveryChange, at: Timestamp) -> Result<Ve
         RecoveryChange::GiveUpNodes => return Ok(nodes::give_up_awaited(state, at)),
         RecoveryChange::ExpectNode { id } => nodes::expect(state, *id, at),
         RecoveryChange::ReadmitNode { id, name } => return nodes::readmit(state, *id, name, at),
-        RecoveryChange::SetRivals(names) => update_full(state, |full| full.rivals.clone_from(names)),
+        RecoveryChange::SetRivals(rivals) => update_full(state, |full| full.rivals.clone_from(rivals)),
 
         RecoveryChange::RestoreVolume { replacement, backup_at } => {
             return volumes::restore(state, replacement, *backup_at, at);

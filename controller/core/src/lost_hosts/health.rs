@@ -70,7 +70,7 @@ pub fn obstacle(state: &State) -> Option<Obstacle> {
 fn of_hosts(state: &State) -> Option<Obstacle> {
     let full = recovery::full(state);
     if let Some(full) = full.filter(|full| !full.rivals.is_empty()) {
-        let hosts: Vec<String> = full.rivals.iter().map(|name| old_host(state, name)).collect();
+        let hosts: Vec<String> = full.rivals.iter().map(|(name, address)| old_host(name, address)).collect();
         let summary = format!(
             "the old cluster still runs on {}, so data may be written in two places; to end that and keep its volumes, \
              run this on each old host, and not here, and then add it again",
@@ -113,14 +113,9 @@ fn of_hosts(state: &State) -> Option<Obstacle> {
 }
 
 /// By its address, since a new host may have its name.
-fn old_host(state: &State, name: &str) -> String {
-    let awaited =
-        protection::awaited(state).find(|node| node.name == name).map(|node| &node.description.address);
-    let former = hosts::last_former(state, name).map(|former| &former.address);
-    match awaited.or(former).and_then(|address| address.rsplit_once(':')) {
-        Some((host, _port)) => format!("{host} (the old node {name})"),
-        None => format!("the old node {name}"),
-    }
+fn old_host(name: &str, address: &str) -> String {
+    let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
+    format!("{host} (the old node {name})")
 }
 
 fn of_volumes(state: &State) -> Option<Obstacle> {

@@ -105,7 +105,7 @@ pub(super) fn give_up_awaited(state: &mut State, at: Timestamp) -> Vec<Event> {
 /// After `controller restore`, a host that joins under the name of a node that has not answered replaces that.
 pub(crate) fn make_way(state: &mut State, name: &str, at: Timestamp) -> Vec<Event> {
     let takes_over = recovery::full(state).is_some_and(|full| {
-        full.options.mode == Mode::NewHosts && !full.is_complete && !full.rivals.contains(name)
+        full.options.mode == Mode::NewHosts && !full.is_complete && !full.rivals.contains_key(name)
     });
     if !takes_over || !state.node_by_name(name).is_some_and(|node| is_awaited(state, &node.id)) {
         return Vec::new();

@@ -87,8 +87,8 @@ pub struct FullRecovery {
     pub has_taken_over: bool,
     /// The nodes of the backup, and those that have shown since that they joined after it.
     pub known_nodes: BTreeSet<NodeId>,
-    /// The names of the old nodes that are connected to another controller of this cluster's identity.
-    pub rivals: BTreeSet<String>,
+    /// The addresses of the old nodes that are connected to another controller of this cluster's identity, by name.
+    pub rivals: BTreeMap<String, String>,
     /// After a restore to an earlier state: the stacks that deploy no commit until a user says so.
     pub paused_stacks: BTreeSet<String>,
     /// The same for services that follow a tag, until they leave this revision.

@@ -95,6 +95,12 @@ pub(crate) fn checksum(state: &State) -> u64 {
     state.networks().for_each(|network| sum.add(network.id));
     state.users().for_each(|user| sum.add(user));
 
+    // If a restored copy has made the last backup, a recovery would take that copy for this cluster's successor.
+    let others = state.protection().checks.values().filter_map(|check| check.other_cluster);
+    if let Some(at) = others.filter(|other| other.is_twin).map(|other| other.at).max() {
+        sum.add(at);
+    }
+
     sum.0.finish().max(1)
 }
 
