@@ -5,7 +5,6 @@
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
 //! `lists`, `layer` (or only its `hosts`), `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`, `deploy`, `wake`, `router`.
-#![cfg_attr(not(test), expect(clippy::print_stdout, reason = "the table is what it is for"))]
 
 mod before;
 mod build;

@@ -20,8 +20,6 @@
 //! [`registry`]. `sim git SEEDS [FIRST]` plays pushes and pull requests of a stack that follows [`git`].
 //! `sim recovery SEEDS [FIRST]` and `sim losses SEEDS [FIRST]` play restores and partial losses: see [`recovery`].
 
-#![cfg_attr(not(test), expect(clippy::print_stdout, reason = "what came of the runs is what it is for"))]
-
 mod calm;
 mod campaign;
 mod day;

@@ -274,7 +274,8 @@ fn a_rehearsal_writes_nothing_outside_and_a_copy_that_takes_over_keeps_its_backu
 
         let spare = site.new_server("spare");
         let (code, said) = site.restore(&spare, "--rehearse --replace two ");
-        assert_eq!(code, 0, "{said}");
+        // If the state was saved during a run of the job, the status warns that this run cannot start.
+        assert!(code == 0 || said.contains("is a job, and does not run in a rehearsal"), "{code}: {said}");
         // From here on, whatever is written is the copy's.
         one.run("backup disable");
         let stored = site.stored();
@@ -293,8 +294,10 @@ fn a_rehearsal_writes_nothing_outside_and_a_copy_that_takes_over_keeps_its_backu
         one.add_row("tuesday");
         one.run(&format!("backup enable {} --every 1m --keep 1", site.destination()));
         one.wait_for_success("backup create");
+        site.lan.plug(spare.host, false);
         let (_, said) = spare.refused(&words("cluster take-over"));
         assert!(said.contains("which this copy lacks"), "{said}");
+        site.lan.plug(spare.host, true);
         spare.run("cluster take-over --force");
         assert!(text(&spare.wait_for_finding("recovery"), "summary").contains("the old cluster still runs"));
         for manager in [&one, &spare] {
