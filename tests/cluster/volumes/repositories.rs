@@ -35,7 +35,7 @@ fn back_up(app: &App<'_>, volume: &str) -> String {
 #[test]
 fn nothing_is_written_where_backups_have_vanished_until_a_user_starts_over() {
     on_nodes(1, |app| {
-        let [store, away] = ["store", "away"].map(|name| app.root().join(name));
+        let [store, away, hidden] = ["store", "away", "hidden"].map(|name| app.root().join(name));
         let rename = |from, to| std::fs::rename(from, to).expect("/tmp is writable");
         app.write("keys", KEYS);
         app.ctl("volume create --node n0 --driver cluster data");
@@ -63,7 +63,7 @@ fn nothing_is_written_where_backups_have_vanished_until_a_user_starts_over() {
         });
 
         // The first share is back, and hides what was written below its mount point.
-        std::fs::remove_dir_all(&store).expect("/tmp is writable");
+        rename(&store, &hidden);
         rename(&away, &store);
         app.refused("volume backup data", "were replaced by others");
         assert_eq!(entries(&store.join("data/snapshots")), 1);
