@@ -10,6 +10,7 @@ mod identity;
 mod lost_hosts;
 mod mounts;
 mod moves;
+mod old_disk;
 mod owners;
 mod passwords;
 mod plugins;

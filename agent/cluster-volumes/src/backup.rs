@@ -20,7 +20,7 @@ use super::backup_api::Coordinator;
 use super::controllers::report;
 use super::repository::retention::Finished;
 use super::repository::{self, Series, of_store, owner};
-use super::{Assigned, ClusterVolumes, Fault};
+use super::{Assigned, ClusterVolumes, Fault, old_disk};
 
 /// The containers of a directory stay frozen for at least this long before a store that hangs is given up.
 const MIN_FREEZE_LIMIT: Duration = Duration::from_secs(30);
@@ -116,6 +116,12 @@ impl ClusterVolumes {
 
         let is_coordinated = coordinator.is_some();
         let outcome = Box::pin(self.save_between_hooks(&mut parts, coordinator)).await;
+
+        if outcome.is_ok() {
+            for part in &parts {
+                old_disk::note_backup(&part.stored, part.assigned.epoch, &part.id);
+            }
+        }
 
         // The failure of a coordinated backup may be another volume's fault, and the coordinator tells of it.
         if outcome.is_ok() || !is_coordinated {

@@ -14,7 +14,7 @@ use proto::v1::{VolumeAssignment, VolumeReport};
 
 use super::backup::Schedule;
 use super::controllers::report;
-use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
+use super::{Assigned, ClusterVolumes, Fault, old_disk, snapshot_name};
 use crate::round::mark;
 
 /// A volume with more directories, links and empty files is not empty.
@@ -82,6 +82,7 @@ impl ClusterVolumes {
         let stored = self.store().stored(name).ok_or_else(|| Fault::Busy(String::new()))?;
         check_has_files(&stored)?;
         self.update_mark(assigned, stored.mark).await?;
+        old_disk::compare_with_last_backup(&stored, assigned);
 
         let mut next_growth = None;
         if stored.is_image {

@@ -6,7 +6,7 @@
 //! controllers ◄── reports, lease renewals
 //! ```
 //!
-//! Nothing is stored here but the engine's mark on each volume, the hooks that backups owe, and the lineage of a restored cluster, so an agent that was killed goes on from what it finds.
+//! Nothing is stored here but the engine's mark on each volume, its last backup, the hooks that backups owe, and the lineage of a restored cluster, so an agent that was killed goes on from what it finds.
 #![forbid(unsafe_code)]
 
 mod api;
@@ -22,8 +22,8 @@ mod holder;
 mod inventory;
 mod lineage;
 mod mount_points;
+mod old_disk;
 mod pull;
-
 mod repository;
 mod room;
 mod round;

@@ -314,11 +314,19 @@ impl ClusterVolumes {
         for member in group {
             request.volumes.push(self.wanted(rules::claim(member, is_final)).await?);
         }
+
         let began = Instant::now();
         let opened = client.clone().open_volumes(request).await?.into_inner().volumes;
         if !opened.iter().map(|volume| &volume.name).eq(group.iter().map(|member| &member.name)) {
             return Err(Fault::refused("the other node answered about other volumes"));
         }
+        if opened.iter().any(|volume| volume.is_behind_caller) {
+            for (member, _) in group.iter().zip(&opened).filter(|(_, opened)| opened.is_behind_caller) {
+                self.keep_newer_copy(member).await?;
+            }
+            return Err(Fault::Busy(String::new()));
+        }
+
         for (member, opened) in group.iter().zip(&opened) {
             let progress = self.remember(&member.name, |memory| Arc::clone(&memory.progress));
             progress.received.store(0, Ordering::Relaxed);

@@ -19,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::{Request, Response, Status};
 
-use super::{Assigned, ClusterVolumes, Fault, POLL, room, snapshot_name};
+use super::{Assigned, ClusterVolumes, Fault, POLL, old_disk, room, snapshot_name};
 
 /// The most bytes in one message.
 pub(crate) const PIECE: usize = 256 << 10;
@@ -209,13 +209,15 @@ impl ClusterVolumes {
         for offer in images {
             let all = offer.stored.image.snapshots().await?;
             let volume = &mut opened[offer.index];
+            volume.is_behind_caller = old_disk::is_behind_copy(&all, &offer.wanted.latest);
             volume.parent =
                 all.iter().rfind(|name| offer.wanted.snapshots.contains(name)).cloned().unwrap_or_default();
             volume.is_resumed = all.contains(&offer.wanted.partial);
             volume.snapshots.extend(volume.is_resumed.then(|| offer.wanted.partial.clone()));
             existing.push(all);
         }
-        if opened.iter().any(|volume| volume.is_resumed) {
+        // A new snapshot would hide that a volume is behind, before its copy was kept.
+        if opened.iter().any(|volume| volume.is_resumed || volume.is_behind_caller) {
             return Ok(());
         }
         let epoch = images.iter().map(|offer| offer.assigned.epoch).max().unwrap_or_default();

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::controllers::report;
 use super::repository::{self, retention};
 use super::round::Puller;
-use super::{ClusterVolumes, Fault, POLL, holder, on_disk};
+use super::{ClusterVolumes, Fault, POLL, holder, old_disk, on_disk};
 use crate::round::mark;
 
 /// Until a step that has failed is tried again.
@@ -24,7 +24,13 @@ const RETRY: Duration = Duration::from_secs(10);
 
 /// Ends the problems that only the node with a volume's live data can have, or mend.
 fn clear_problems(name: &str) {
-    for subject in [repository::damage_subject(name), retention::subject(name), holder::size_subject(name)] {
+    let subjects = [
+        repository::damage_subject(name),
+        retention::subject(name),
+        holder::size_subject(name),
+        old_disk::subject(name),
+    ];
+    for subject in subjects {
         problems::clear(&subject);
     }
 }

@@ -70,9 +70,16 @@ async fn check_not_on_a_node(target: &Target) -> Result<(), CommandError> {
         "this host is node {} and {session} its cluster, but ctl has no credentials for the cluster here",
         printable(&info.node_name)
     );
-    Err(CommandError::new(Kind::Environment, text)
+    let error = CommandError::new(Kind::Environment, text)
         .hint("for the cluster, run this as root on a manager, or add a context:  ctl context create")
-        .hint("for this host:  ctl info"))
+        .hint("for this host:  ctl info");
+    if info.session {
+        return Err(error);
+    }
+
+    Err(error.hint(
+        "if all managers are lost, run this here or on a new host:  ctl cluster init --restore DESTINATION --secret-file FILE",
+    ))
 }
 
 /// Prints what the check at the end of a join has found. The host stays in the cluster either way, but the exit code tells

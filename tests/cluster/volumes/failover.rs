@@ -17,7 +17,7 @@ fn ages(row: &Value) -> Vec<Duration> {
 }
 
 /// Waits until so many copies have all that was written until now, and answers that moment.
-fn copied(app: &App<'_>, name: &str, count: usize) -> Instant {
+pub(super) fn copied(app: &App<'_>, name: &str, count: usize) -> Instant {
     let since = Instant::now();
     // Twice: the controllers hear of the first round before the second begins.
     for _ in 0..2 {

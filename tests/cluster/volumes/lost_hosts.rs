@@ -200,7 +200,20 @@ fn a_worker_keeps_its_task_and_its_newer_data_when_the_manager_is_restored_at_an
 fn a_worker_becomes_the_manager_and_waits_for_a_host_to_replace_the_lost_one() {
     with_site(|site| {
         let [one, two] = site.start_cluster("one");
+        let web = format!(
+            "services:
+  web:
+    {{image: {}, command: sleep 9999, init: true, volumes: ['uploads:/uploads'], deploy: {{placement: {{constraints: [node.hostname==two]}}}}}}
+volumes: {{uploads: }}",
+            site.image
+        );
+        let addition = site.write("web.yaml", web);
+        one.run(&format!("deploy --yes -p shop -f {}/compose.yaml -f {addition}", site.root.display()));
+        one.run("backup create");
+
         site.lose(one, &two);
+        let (_, said) = two.agent.refused(&["status"]);
+        assert!(said.contains("ctl cluster init --restore"), "{said}");
         let (code, said) = site.restore(&two, "");
         assert!(code == 12 && said.contains("ctl node add --replace one root@"), "{code}: {said}");
         assert!(two.run("service ps shop_db").contains("node down"));
@@ -210,7 +223,8 @@ fn a_worker_becomes_the_manager_and_waits_for_a_host_to_replace_the_lost_one() {
         spare.join(&two, "--replace one ");
         two.expect_rows("monday");
         assert_eq!(two.run("exec shop_db.1 ls /cache"), "");
-        two.wait_for_success("status");
+        let status = two.wait_for_success("status");
+        assert!(status.contains("the newer data in shop_uploads may refer to what it lacks"), "{status}");
         two.run("backup create");
     });
 }

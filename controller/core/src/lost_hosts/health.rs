@@ -12,7 +12,7 @@ use crate::recovery::{self, hosts};
 use crate::state::State;
 use crate::text;
 use crate::time::Timestamp;
-use crate::volume::cluster::{owner, remedy};
+use crate::volume::cluster::{is_gone, owner, remedy};
 use crate::volume::protection;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -29,10 +29,15 @@ pub(crate) fn check(report: &mut Report<'_>) {
     }
 
     check_rehearsal(report);
-    check_paused(report);
-    for service in state.services() {
-        check_newer_release(report, service);
+
+    // These advise deploys, which git does not make yet.
+    if !recovery::is_held(state) {
+        check_paused(report);
+        for service in state.services() {
+            check_newer_release(report, service);
+        }
     }
+
     for (name, refill) in &state.protection.replacements.refills {
         if let Some(volume) = state.volume(name) {
             check_refill(report, volume, refill);
@@ -73,7 +78,7 @@ fn of_hosts(state: &State) -> Option<Obstacle> {
         let hosts: Vec<String> = full.rivals.iter().map(|(name, address)| old_host(name, address)).collect();
         let summary = format!(
             "the old cluster still runs on {}, so data may be written in two places; to end that and keep its volumes, \
-             run this on each old host, and not here, and then add it again",
+             run this on each old host, never on a new one, and then add it again with a new --name",
             text::list(hosts.iter().map(String::as_str))
         );
         return Some(Obstacle::for_user(summary, "ctl cluster leave --force"));
@@ -183,10 +188,6 @@ fn check_rehearsal(report: &mut Report<'_>) {
 
 fn check_paused(report: &mut Report<'_>) {
     let state = report.state;
-    if recovery::is_rehearsal(state) {
-        return;
-    }
-
     for (stack, _) in state.follows().filter(|(stack, _)| recovery::is_stack_paused(state, stack)) {
         report.add(Finding {
             summary: format!(
@@ -239,16 +240,22 @@ fn check_refill(report: &mut Report<'_>, volume: &Volume, refill: &Refill) {
         return;
     }
 
+    let state = report.state;
     let age = refill.at.since(data_of).as_secs().div_ceil(60);
+    let mut summary = format!("volume {name} lost its host, and went on with data that was {age} min old");
+    let newer = newer_volumes(state, owner::stack_of(volume), data_of);
+    if !newer.is_empty() {
+        summary = format!("{summary}; the newer data in {} may refer to what it lacks", text::list(newer));
+    }
+
     report.add(Finding {
         severity: Severity::Info,
-        summary: format!("volume {name} lost its host, and went on with data that was {age} min old"),
+        summary,
         command: format!("ctl volume inspect --cluster {name}"),
         since: Some(refill.at),
         ..warning("failover", "volume", name)
     });
 
-    let state = report.state;
     for job in state.services_of_stack(owner::stack_of(volume)) {
         let is_known = report.findings.iter().any(|it| it.check == "recovery" && it.object == job.spec.name);
         if !is_known && has_run_between(state, job, data_of, refill.at) {
@@ -265,6 +272,23 @@ fn check_refill(report: &mut Report<'_>, volume: &Volume, refill: &Refill) {
             );
         }
     }
+}
+
+/// The volumes of a stack that were on surviving hosts, and so did not go back to the data of `data_of`.
+fn newer_volumes<'a>(state: &'a State, stack: &str, data_of: Timestamp) -> Vec<&'a str> {
+    if stack.is_empty() {
+        return Vec::new();
+    }
+
+    let refills = &state.protection.replacements.refills;
+    let has_survived = |volume: &Volume| {
+        !is_gone(state, volume) && refills.get(&volume.name).is_none_or(|refill| refill.at < data_of)
+    };
+    state
+        .volumes()
+        .filter(|volume| owner::stack_of(volume) == stack && has_survived(volume))
+        .map(|volume| volume.name.as_str())
+        .collect()
 }
 
 fn has_run_between(state: &State, service: &Service, from: Timestamp, until: Timestamp) -> bool {

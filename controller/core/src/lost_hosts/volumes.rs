@@ -146,7 +146,7 @@ fn note_refill(state: &mut State, volume: &Volume, data_of: Option<Timestamp>, a
     let absence = state.cluster().map(Cluster::absence).unwrap_or_default();
     let refills = &mut state.protection_mut().replacements.refills;
     refills.retain(|_, refill| at.since(refill.at) <= absence);
-    refills.insert(volume.name.clone(), Refill { volume_id: volume.id, at, data_of });
+    refills.insert(volume.name.clone(), Refill { volume_id: volume.id, epoch: volume.epoch, at, data_of });
 }
 
 pub(super) fn restore(

@@ -131,6 +131,8 @@ pub struct FormerNode {
 pub struct Refill {
     /// The ID that the volume had on that disk.
     pub volume_id: u64,
+    /// The epoch that it had there. What nodes have kept of earlier epochs is from earlier failovers.
+    pub epoch: u64,
     /// When it got other data.
     pub at: Timestamp,
     /// The time of the backup or copy that it got; `None`: it started empty.

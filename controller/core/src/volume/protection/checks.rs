@@ -19,7 +19,8 @@ use crate::text;
 use crate::time::Timestamp;
 use crate::volume::cluster;
 
-/// Another cluster counts as running for three intervals after its last backup, and at least so long.
+/// Another cluster is listed for three intervals after its last backup, and at least so long. A twin is a warning for
+/// this long only, because its user may have switched it off since.
 const MIN_PRESENCE: Duration = Duration::from_secs(3600);
 
 /// A repository that a restore would read.
@@ -179,26 +180,30 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             && !shared.iter().any(|known| known == destination)
         {
             shared.push(destination.to_owned());
-            findings.push(other_cluster(&watched, other));
+            findings.push(other_cluster(&watched, other, now));
         }
     }
     findings
 }
 
-fn other_cluster(watched: &Watched<'_>, other: OtherCluster) -> Finding {
+fn other_cluster(watched: &Watched<'_>, other: OtherCluster, now: Timestamp) -> Finding {
     let destination = watched.backup.destination();
-    let (severity, who) = if other.is_twin {
-        (Severity::Warning, "another copy of this cluster, as after a recovery or rehearsal, still")
-    } else {
-        (Severity::Info, "another cluster")
-    };
+    let who =
+        if other.is_twin { "another copy of this cluster, as after a recovery," } else { "another cluster" };
+    let mut summary = format!(
+        "{who} has backed up to {destination} too; neither restores or deletes the other's backups. If it still runs, \
+         switch one off or give it a destination of its own"
+    );
+
+    let mut severity = Severity::Info;
+    if other.is_twin && now.since(other.at) < MIN_PRESENCE {
+        severity = Severity::Warning;
+        summary += ". This warning ends an hour after its last backup";
+    }
 
     Finding {
         severity,
-        summary: format!(
-            "{who} backs up to {destination}; neither restores or deletes the other's backups, but switch one off or \
-             give it a destination of its own. This ends three intervals after its last backup, and an hour at the earliest"
-        ),
+        summary,
         command: watched.command("ls"),
         since: Some(other.at),
         ..warning("other-cluster", "cluster", destination)
@@ -216,5 +221,28 @@ pub(crate) fn check(report: &mut Report<'_>) {
             command: "ctl backup create".to_owned(),
             ..warning("backup", "cluster", "state")
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use container_spec::mount::cluster::Options;
+
+    use super::*;
+
+    #[test]
+    fn a_twin_that_was_switched_off_is_a_warning_for_an_hour_also_with_daily_backups() {
+        let given =
+            [("backup-to", "/nas"), ("backup-secret", "keys")].map(|(key, value)| (key.into(), value.into()));
+        let backup = Options::parse(&given.into()).unwrap().backup.unwrap();
+        let watched = Watched { location: "/nas/db".into(), backup: &backup, volume: None };
+        let severity = |is_twin, minutes: u64| {
+            other_cluster(&watched, OtherCluster { at: Timestamp(0), is_twin }, Timestamp(minutes * 60_000))
+                .severity
+        };
+
+        assert_eq!(severity(true, 59), Severity::Warning);
+        assert_eq!(severity(true, 61), Severity::Info);
+        assert_eq!(severity(false, 1), Severity::Info);
     }
 }

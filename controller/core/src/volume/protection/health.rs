@@ -75,13 +75,23 @@ fn check_backups(report: &mut Report<'_>) {
     });
 }
 
-/// The finding for data that a node has set aside, if the volume had gone on without that node's disk.
+/// The finding for data that a node has set aside, if it may be newer than the data in use.
 fn two_histories(state: &State, node: &str, kept: &str) -> Option<Finding> {
     let (name, suffix) = kept.rsplit_once(".kept-")?;
-    let refill = state.protection.replacements.refills.get(name)?;
-    if !suffix.starts_with(&format!("{}-", refill.volume_id / 1000)) || state.volume(name).is_none() {
+    let volume = state.volume(name)?;
+    let epoch_if_of = |id: u64| suffix.strip_prefix(&format!("{}-", id / 1000))?.parse::<u64>().ok();
+
+    let refill = state.protection.replacements.refills.get(name);
+    let cause = if refill.is_some_and(|it| epoch_if_of(it.volume_id).is_some_and(|epoch| epoch >= it.epoch)) {
+        format!("it went on without node {node}, which is back with what it had")
+    } else if epoch_if_of(volume.id) == Some(volume.epoch) && volume.node_name != node {
+        format!(
+            "node {} lacks writes that node {node} has, as when a server is put back from a snapshot",
+            volume.node_name
+        )
+    } else {
         return None;
-    }
+    };
 
     // The volume's tasks may be bound to their node, by their constraints or their other volumes.
     let command = if remedy::homes(state, &Groups::of(state), name).iter().any(|home| home.name == node) {
@@ -94,8 +104,8 @@ fn two_histories(state: &State, node: &str, kept: &str) -> Option<Finding> {
 
     Some(Finding {
         summary: format!(
-            "volume {name} has two histories: it went on without node {node}, which is back with what it had. Keep the one in \
-             use with `ctl volume rm --node {node} {kept}`, or go back to that node's"
+            "volume {name} has two histories: {cause}. Keep the one in use with `ctl volume rm --node {node} {kept}`, or go \
+             back to that of node {node}"
         ),
         command,
         ..warning("two-histories", "volume", name)

@@ -10,6 +10,7 @@ use super::{
     LiveData, change_node, create, find, forget, locations_of, moves, number_new_copies, outdate_copies,
     refuse, retire,
 };
+use crate::generation::RECOVERY;
 use crate::ids::NodeId;
 use crate::object::protection::DiskVolume;
 use crate::object::volume::{Pending, Scope, Transition, VolumeCopy};
@@ -87,6 +88,7 @@ pub(crate) fn learn(state: &mut State, node: NodeId, disks: &[DiskVolume], is_fi
             Some(known) => learn_copy(state, node, disk, &known, at),
             None => learn_unknown(state, node, disk, at),
         };
+        let _ = end_shared_id(state, node, disk, at);
     }
 
     if is_first {
@@ -224,6 +226,28 @@ fn learn_unknown(state: &mut State, node: NodeId, disk: &DiskVolume, at: Timesta
         volume.scope = Scope::Node;
     }
     locate_for_stack(state, &volume);
+    state.put_volume(volume);
+    Ok(())
+}
+
+/// Gives a volume a new ID if another one has its ID too, as when controllers were restored to before a rename. Backups go
+/// by the ID, so each of the two would otherwise be restored from the other's.
+fn end_shared_id(state: &mut State, node: NodeId, disk: &DiskVolume, at: Timestamp) -> Result<(), Refusal> {
+    let known = find(state, &disk.name)?;
+    let is_this_disk = disk.is_live && known.id == disk.id && known.node() == Some(node);
+    if !state.records(RECOVERY) || !is_this_disk || known.pending().is_some() || known.moving().is_some() {
+        return Ok(());
+    }
+    if !state.volumes().any(|other| other.id == known.id && other.name != known.name) {
+        return Ok(());
+    }
+
+    let mut volume = create::with_new_id(state, &disk.name, node, Some(Pending::Adopt), at)?;
+    volume.epoch = known.epoch;
+    volume.scope = known.scope;
+    volume.options = known.options;
+    volume.ownership = known.ownership;
+    volume.labels = known.labels;
     state.put_volume(volume);
     Ok(())
 }

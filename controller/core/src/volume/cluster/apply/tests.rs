@@ -6,9 +6,11 @@ use data_gate::Permit;
 
 use super::*;
 use crate::command::{Command, Replacement, VolumeNews, VolumeReport};
+use crate::finding::Observed;
 use crate::history::{self, Record};
 use crate::ids::Ids;
-use crate::object::protection::DiskVolume;
+use crate::object::protection::{DiskVolume, Trash};
+use crate::object::recovery::Refill;
 use crate::object::volume::{MoveLimits, Permitted, VolumeState};
 use crate::object::{NodeDescription, Role as TokenRole};
 use crate::volume::cluster::{Role, role};
@@ -246,6 +248,39 @@ fn a_renamed_volume_keeps_its_id_and_its_node_keeps_the_data() {
     assert!(!fixture.state.volumes.contains_key("db"));
     let removal = fixture.records.iter().find(|record| record.action == "remove").unwrap();
     assert_eq!(removal.attributes["undo"], "ctl volume rename store db");
+}
+
+#[test]
+fn a_volume_that_was_renamed_after_the_backup_does_not_share_the_id_of_its_old_name() {
+    let mut fixture = Fixture::new();
+    let Volume { id, epoch, .. } = fixture.db();
+    let renamed = DiskVolume { name: "store".into(), id, epoch, is_live: true, ..DiskVolume::default() };
+    fixture.state.begin();
+    disks::learn(&mut fixture.state, fixture.one, &[renamed], true, NOW);
+
+    let store = fixture.state.volume("store").unwrap();
+    assert_eq!(fixture.db().id, id);
+    assert!(store.id > id && store.node() == Some(fixture.one));
+    assert_eq!(store.pending(), Some(&Pending::Adopt));
+}
+
+#[test]
+fn what_an_earlier_failover_has_left_is_no_second_history_of_a_refilled_volume() {
+    let mut fixture = Fixture::new();
+    let mut volume = fixture.db();
+    volume.epoch = 9;
+    let refill = Refill { volume_id: volume.id, epoch: 3, at: NOW, data_of: None };
+    let set_aside = [1, 3, 9].map(|epoch| format!("db.kept-5-{epoch}")).into();
+    fixture.state.put_volume(volume);
+    let protection = fixture.state.protection_mut();
+    protection.replacements.refills.insert("db".into(), refill);
+    protection.trash.insert(fixture.two, Trash { set_aside, ..Trash::default() }.into());
+
+    let findings = crate::health::findings(&fixture.state, &Observed::default(), NOW);
+    let check_of = |kept: &str| &findings.iter().find(|it| it.summary.contains(kept)).unwrap().check;
+    assert_eq!(check_of("db.kept-5-1"), "failover");
+    assert_eq!(check_of("db.kept-5-3"), "two-histories");
+    assert_eq!(check_of("db.kept-5-9"), "two-histories");
 }
 
 #[test]
