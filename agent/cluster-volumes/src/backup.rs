@@ -42,6 +42,8 @@ struct Part {
     has_snapshot: bool,
     /// Without a snapshot: files that have changed since this time are read again.
     drafted_at_ms: u64,
+    /// The backup has all that was written until then.
+    captured_at: Instant,
     /// The ID of the finished backup.
     id: String,
 }
@@ -78,12 +80,15 @@ impl Part {
     }
 }
 
-/// Tells of a backup with this ID, or of its failure.
-fn backup_report(assigned: &VolumeAssignment, outcome: Result<&str, &Fault>) -> Option<VolumeReport> {
+/// Tells of a finished backup, or of its failure.
+fn backup_report(assigned: &VolumeAssignment, outcome: Result<&Part, &Fault>) -> Option<VolumeReport> {
     let repository = assigned.backup.as_ref()?.repository.clone();
     let report = VolumeReport { repository, ..report(assigned, Kind::BackedUp) };
     Some(match outcome {
-        Ok(id) => VolumeReport { snapshot: id.to_owned(), ..report },
+        Ok(part) => {
+            let age_ms = u64::try_from(part.captured_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+            VolumeReport { snapshot: part.id.clone(), age_ms, ..report }
+        }
         Err(fault) => VolumeReport { error: fault.to_string(), ..report },
     })
 }
@@ -125,8 +130,7 @@ impl ClusterVolumes {
 
         // The failure of a coordinated backup may be another volume's fault, and the coordinator tells of it.
         if outcome.is_ok() || !is_coordinated {
-            let report =
-                |part: &Part| backup_report(&part.assigned, outcome.as_ref().map(|()| part.id.as_str()));
+            let report = |part: &Part| backup_report(&part.assigned, outcome.as_ref().map(|()| part));
             let reports = parts.iter().filter_map(report).collect();
             // Before retention, which may delete the backup that the controllers know as the latest.
             self.report(reports).await;
@@ -185,6 +189,7 @@ impl ClusterVolumes {
             has_begun: false,
             has_snapshot: false,
             drafted_at_ms: 0,
+            captured_at: Instant::now(),
             id: String::new(),
         })
     }
@@ -309,6 +314,7 @@ impl ClusterVolumes {
 
     /// Fixes the state that is backed up: by a snapshot, or else by reading what has changed.
     async fn capture(&self, part: &mut Part) -> Result<(), Fault> {
+        part.captured_at = Instant::now();
         if part.has_snapshot {
             return Ok(part.take_snapshot().await?);
         }

@@ -6,6 +6,7 @@ use agent_engine::boot_ms;
 use agent_engine::storage::rsync::{self, Mirror};
 use agent_engine::storage::{Error, restic, tool};
 use agent_engine::volume::{Origin, Stored};
+use proto::v1::repository_report::Reading;
 use proto::v1::{FileValue, VolumeOrigin};
 
 use super::holder::too_small;
@@ -120,6 +121,7 @@ impl ClusterVolumes {
             Err(Fault::Storage(error))
                 if error.is_full() && stored.image.size().is_some() && !restic::keeps_holes().await => {}
             Err(Fault::Storage(error @ Error::Tool { .. })) if !error.is_full() => {
+                self.report_reading(&origin.volume, &origin.repository, Reading::Damaged).await;
                 return Err(Fault::refused(format!(
                     "the backup of volume {0} cannot be restored, and nothing was replaced. It may be damaged: try another one from \
                      `ctl backup ls --volume {0}`, with `ctl backup restore {0}@ID`. {error}",

@@ -329,7 +329,7 @@ impl ClusterVolumes {
 
             // Controllers that record the check keep its finding when this agent restarts.
             if settings.lineage.is_some() && repository.location() == settings.repository {
-                self.report_reading(volume, settings, Reading::Damaged).await;
+                self.report_reading(volume, &settings.repository, Reading::Damaged).await;
             } else {
                 problems::set(
                     &damage_subject(volume),
@@ -342,7 +342,7 @@ impl ClusterVolumes {
         }
 
         problems::clear(&damage_subject(volume));
-        self.report_reading(volume, settings, Reading::Intact).await;
+        self.report_reading(volume, &settings.repository, Reading::Intact).await;
         Ok(())
     }
 
@@ -373,13 +373,13 @@ impl ClusterVolumes {
             Err(fault) if is_damage(fault) => Reading::Damaged,
             Err(_) => return outcome,
         };
-        self.report_reading(volume, settings, reading).await;
+        self.report_reading(volume, &settings.repository, reading).await;
         outcome
     }
 
-    async fn report_reading(&self, volume: &str, settings: &AssignedBackup, reading: Reading) {
+    pub(super) async fn report_reading(&self, volume: &str, repository: &str, reading: Reading) {
         let report = RepositoryReport {
-            repository: settings.repository.clone(),
+            repository: repository.to_owned(),
             volume: volume.to_owned(),
             reading: reading.into(),
             ..RepositoryReport::default()

@@ -7,7 +7,7 @@ use crate::ids::{NodeId, ServiceId};
 use crate::object::alert::{Finding, Severity};
 use crate::object::underlay::Encryption;
 use crate::state::State;
-use crate::text::one_line;
+use crate::text::both_ends;
 use crate::time::Timestamp;
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
@@ -108,7 +108,7 @@ pub(crate) struct Report<'a> {
 
 impl Report<'_> {
     pub(crate) fn add(&mut self, finding: Finding) {
-        self.findings.push(Finding { summary: one_line(&finding.summary), ..finding });
+        self.findings.push(Finding { summary: both_ends(&finding.summary), ..finding });
     }
 
     /// Adds something that happened once and is over: a warning for an hour, and still listed the next morning.

@@ -13,6 +13,16 @@ pub(crate) fn one_line(text: &str) -> String {
     line
 }
 
+/// As [`one_line`], but the end stays too: a finding has its cause or its remedy there.
+pub(crate) fn both_ends(text: &str) -> String {
+    let text = text.trim();
+    let Some((cut, _)) = text.char_indices().nth(MAX_CHARS) else { return one_line(text) };
+    let end = text.char_indices().rev().nth(MAX_CHARS - 1).map_or(cut, |(index, _)| index.max(cut));
+
+    let gap = if end > cut { "…" } else { "" };
+    format!("{}{gap}{}", &text[..cut], &text[end..]).replace(char::is_control, " ")
+}
+
 /// `a, b, c, d, e and 3 more`.
 pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let mut names = names.into_iter();
@@ -26,6 +36,16 @@ pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_finding_loses_its_middle_and_keeps_its_remedy() {
+        let whole = format!("it failed: {}; run this", "ü".repeat(400));
+        assert_eq!(both_ends(&whole), whole);
+
+        let cut = both_ends(&format!("it failed: {}\nrun this", "ü".repeat(4000)));
+        assert!(cut.starts_with("it failed") && cut.contains('…') && cut.ends_with("ü run this"));
+        assert_eq!(cut.chars().count(), 2 * MAX_CHARS + 1);
+    }
 
     #[test]
     fn quoted_text_stays_short_and_on_one_line() {

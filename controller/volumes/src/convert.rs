@@ -297,7 +297,10 @@ pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport
             Kind::Synced => VolumeNews::Synced { attempt, snapshot },
             Kind::Interrupted => VolumeNews::Interrupted { attempt },
             Kind::MoveFailed => VolumeNews::MoveFailed { attempt },
-            Kind::BackedUp => VolumeNews::BackedUp { id: snapshot, repository },
+            Kind::BackedUp => {
+                let age = if age_ms == 0 { None } else { Some(Duration::from_millis(age_ms)) };
+                VolumeNews::BackedUp { id: snapshot, repository, age }
+            }
             Kind::Empty | Kind::NotEmpty => VolumeNews::Checked { is_empty: kind == Kind::Empty },
         };
         Ok(VolumeReport { name, id, epoch, news, error: error.chars().take(MAX_ERROR_CHARS).collect() })

@@ -37,9 +37,25 @@ pub(super) fn volume_lines(node: &LostNode, now_ms: u64) -> Vec<String> {
     let line = |volume: &LostVolume| {
         let name = printable(&volume.name);
         match (volume.source(), volume.data_of_ms) {
+            (Source::Backup, at @ 1..) if volume.may_have_copy => {
+                format!(
+                    "volume {name} comes from its copy if that is newer, and else from its backup of {}",
+                    moment(at, now_ms)
+                )
+            }
+            _ if volume.may_have_copy => format!("volume {name} comes from its copy, if that is complete"),
             (Source::Backup, 0) => format!("volume {name} has no backup that the cluster knows of"),
+            (Source::Backup, at) if volume.is_backup_damaged => format!(
+                "volume {name} comes from its backup of {}, which may fail: its repository is damaged",
+                moment(at, now_ms)
+            ),
             (Source::Backup, at) => format!("volume {name} comes from its backup of {}", moment(at, now_ms)),
-            (Source::Copy, at) => format!("volume {name} comes from its copy of {}", moment(at, now_ms)),
+            (Source::Copy, at) => {
+                format!(
+                    "volume {name} comes from its copy of {}, unless a later backup is found",
+                    moment(at, now_ms)
+                )
+            }
             (Source::Empty, _) => format!("volume {name} starts empty, since it has x-backup: false"),
             (Source::Nothing, _) if name.starts_with('/') => {
                 format!("path {name} is in no backup; its services wait for you")

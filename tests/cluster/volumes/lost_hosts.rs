@@ -127,6 +127,19 @@ volumes: {{data: , cache: {{x-backup: false}}}}",
         manager.run(&format!("deploy --yes -p shop -f {}", self.write("compose.yaml", file)));
     }
 
+    /// The stack `pay`, whose volume is on `one` and has a backup, and gets a copy on `two` so often.
+    fn deploy_volume_with_copy(&self, manager: &Server<'_>, every: &str) {
+        let stack = format!(
+            "services: {{db: {{image: {}, command: sleep 9999, init: true, volumes: ['data:/data']}}}}
+volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every: {every}}}}}}}",
+            self.image
+        );
+        manager.run("node pause two");
+        manager.run(&format!("deploy --yes -p pay -f {}", self.write("pay.yaml", stack)));
+        manager.run("node activate two");
+        manager.run("backup create");
+    }
+
     fn destination(&self) -> String {
         format!("{0}/store --secret-file {0}/keys", self.root.display())
     }
@@ -159,6 +172,13 @@ fn with_site(test: impl FnOnce(&mut Site<'_>)) {
     let dir = crate::scratch();
     let hosts = lan.hosts(4);
     test(&mut Site { lan: &lan, hosts: hosts.iter(), root: dir.path().to_owned(), image: String::new() });
+}
+
+/// In milliseconds, of the volume `pay_data`.
+fn age_of_copy(manager: &Server<'_>) -> Result<u64, String> {
+    let rows = manager.try_json(&words("volume ls --cluster"))?;
+    let row = rows.as_array().into_iter().flatten().find(|row| row["name"] == "pay_data");
+    row.and_then(|row| row["cluster"]["copies"][0]["age_ms"].as_u64()).ok_or_else(|| rows.to_string())
 }
 
 fn wait_until_saved(manager: &Server<'_>) {
@@ -413,26 +433,12 @@ fn a_recovery_does_not_bring_back_the_preview_of_a_start_check() {
 fn the_volume_of_a_lost_manager_comes_from_its_copy_on_the_worker() {
     with_site(|site| {
         let [one, two] = site.start_cluster("one");
-        let stack = format!(
-            "services: {{db: {{image: {}, command: sleep 9999, init: true, volumes: ['data:/data']}}}}
-volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every: 1s}}}}}}",
-            site.image
-        );
-        one.run("node pause two");
-        one.run(&format!("deploy --yes -p pay -f {}", site.write("pay.yaml", stack)));
-        one.run("node activate two");
-        one.run("backup create");
-
-        let age_of_copy = || {
-            let rows = one.try_json(&words("volume ls --cluster"))?;
-            let row = rows.as_array().into_iter().flatten().find(|row| row["name"] == "pay_data");
-            row.and_then(|row| row["cluster"]["copies"][0]["age_ms"].as_u64()).ok_or_else(|| rows.to_string())
-        };
+        site.deploy_volume_with_copy(&one, "1s");
         one.run("exec pay_db.1 touch /data/after-the-backup");
         let written = Instant::now();
         wait::until("the copy is current", TIMEOUT, || {
             let since = written.elapsed();
-            if Duration::from_millis(age_of_copy()?) < since { Ok(()) } else { Err(String::new()) }
+            if Duration::from_millis(age_of_copy(&one)?) < since { Ok(()) } else { Err(String::new()) }
         });
 
         let (_, said) = two.agent.refused(&words("cluster init --force-new-cluster"));
@@ -444,6 +450,52 @@ volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every:
         let spare = site.new_server("spare");
         spare.join(&two, "--replace one ");
         two.wait_for_success("exec pay_db.1 test -e /data/after-the-backup");
+    });
+}
+
+#[test]
+fn a_backup_that_the_saved_state_does_not_know_wins_over_an_older_copy() {
+    with_site(|site| {
+        let [one, two] = site.start_cluster("one");
+        site.deploy_volume_with_copy(&one, "1h");
+        wait::until("the copy is made", TIMEOUT, || age_of_copy(&one));
+        wait_until_saved(&one);
+        one.run("exec pay_db.1 touch /data/after-the-copy");
+        one.run("backup create --volume pay_data");
+
+        site.lose(one, &two);
+        site.restore(&two, "");
+        wait::until("the copy is reported", TIMEOUT, || age_of_copy(&two));
+        let spare = site.new_server("spare");
+        spare.join(&two, "--replace one ");
+
+        two.wait_for_success("exec pay_db.1 true");
+        two.run("exec pay_db.1 test -e /data/after-the-copy");
+    });
+}
+
+#[test]
+fn a_backup_that_fails_in_a_recovery_stays_a_finding_after_an_earlier_one_was_restored() {
+    with_site(|site| {
+        let [one, _two] = site.start_cluster("one");
+        let earlier = text(&one.json(&words("backup ls --volume shop_data"))[0], "name");
+        let intact = site.stored();
+        one.add_row("tuesday");
+        one.run("backup create --volume shop_data");
+        for pack in site.stored().difference(&intact).filter(|file| file.contains("shop_data/data/")) {
+            std::fs::write(pack, "damaged").expect("root may write it");
+        }
+
+        let spare = site.new_server("spare");
+        site.lose(one, &spare);
+        let (code, said) = site.restore(&spare, "");
+        assert!(code == 12 && said.contains("to do without it: ctl volume rm shop_data"), "{code}: {said}");
+
+        spare.wait_for_success(&format!("backup restore --yes {earlier}"));
+        spare.expect_rows("monday");
+        assert!(
+            text(&spare.wait_for_finding("backup"), "summary").contains("failed their check or a restore")
+        );
     });
 }
 

@@ -2,6 +2,7 @@
 //! operator replaces those that the status names, and is sometimes too quick. Now and then a copy is rehearsed first.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use container_spec::mount::cluster::Options;
 use controller_core::command::protection::ProtectionChange;
@@ -147,6 +148,7 @@ impl Cluster {
             let news = VolumeNews::BackedUp {
                 id: self.second.to_string(),
                 repository: format!("/nas/{}", volume.name),
+                age: Some(Duration::ZERO),
             };
             let report = VolumeReport {
                 name: volume.name.clone(),

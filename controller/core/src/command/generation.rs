@@ -150,6 +150,7 @@ impl RecoveryChange {
             | Self::ReadmitNode { .. }
             | Self::SetRivals(_)
             | Self::RestoreVolume { .. }
+            | Self::FoundBackup { .. }
             | Self::FailOverVolume { .. }
             | Self::EmptyVolume { .. }
             | Self::Complete

@@ -1,4 +1,4 @@
-//! The steps of a recovery, and of the replacement of a host. `recovery/apply.rs` checks each.
+//! The steps of a recovery, and of the replacement of a host. `lost_hosts/apply.rs` checks each.
 
 use std::collections::BTreeMap;
 
@@ -28,6 +28,8 @@ pub enum RecoveryChange {
     SetRivals(BTreeMap<String, String>),
     /// A node has fetched the backup of a volume that waits, and that was made at `backup_at`.
     RestoreVolume { replacement: Replacement, backup_at: Timestamp },
+    /// A node has listed the backups of a volume. The latest has the data of `as_of`, and may be later than the State.
+    FoundBackup { name: String, id: String, node: NodeId, as_of: Timestamp },
     /// A volume that waits fails over to its copy, with the others of its group.
     FailOverVolume { name: String },
     /// A volume that waits, and has opted out of backups, starts empty.

@@ -230,6 +230,9 @@ pub enum VolumeNews {
         /// Where; empty from agents before generation 13.
         #[serde(default, skip_serializing_if = "String::is_empty")]
         repository: String,
+        /// How long ago its data was the current state; `None` from agents before generation 20.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        age: Option<Duration>,
     },
     /// The volume's node has looked for data in it.
     Checked {

@@ -1,6 +1,7 @@
 //! Applies the steps of a recovery. One that is refused, or is no news, changes nothing.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use container_spec::mount::backup::GRACE_PERIOD;
 use container_spec::mount::lineage::Lineage;
@@ -8,8 +9,9 @@ use container_spec::mount::lineage::Lineage;
 use super::{nodes, volumes};
 use crate::command::recovery::RecoveryChange;
 use crate::event::Event;
+use crate::object::protection::RepositoryCheck;
 use crate::object::recovery::{FullRecovery, Mode, Recovery, RecoveryOptions};
-use crate::object::volume::Transition;
+use crate::object::volume::{LastBackup, Transition};
 use crate::object::{Node, Volume};
 use crate::recovery::{self, update_full, update_recovery};
 use crate::refusal::Refusal;
@@ -48,6 +50,10 @@ fn write(state: &mut State, change: &RecoveryChange, at: Timestamp) -> Result<Ve
 
         RecoveryChange::RestoreVolume { replacement, backup_at } => {
             return volumes::restore(state, replacement, *backup_at, at);
+        }
+        RecoveryChange::FoundBackup { name, id, node, as_of } => {
+            let found = LastBackup { id: id.clone(), node: *node, at: *as_of, age: Some(Duration::ZERO) };
+            return Ok(volumes::note_backup(state, name, found));
         }
         RecoveryChange::FailOverVolume { name } => return volumes::fail_over(state, name, at),
         RecoveryChange::EmptyVolume { name } => return volumes::start_empty(state, name, at),
@@ -140,7 +146,16 @@ fn begin(state: &mut State, options: Option<RecoveryOptions>, at: Timestamp) {
     let protection = state.protection_mut();
     let parent = protection.lineage.take().unwrap_or_else(|| Lineage::original(created_at));
     protection.lineage = Some(parent.fork(at.max(options.backup_at).0));
-    protection.checks.clear();
+
+    // Damage stays. All else is measured anew.
+    protection.checks.retain(|_, check| check.is_damaged);
+    for check in protection.checks.values_mut() {
+        *check = Arc::new(RepositoryCheck {
+            is_damaged: true,
+            read_at: check.read_at,
+            ..RepositoryCheck::default()
+        });
+    }
 }
 
 fn take_over(state: &mut State) -> Result<(), Refusal> {

@@ -102,7 +102,10 @@ fn of_hosts(state: &State) -> Option<Obstacle> {
         );
         return Some(match protection::awaited(state).min_by_key(|node| &node.name) {
             Some(node) => Obstacle::passing(
-                format!("{summary}; start those hosts, or replace each that is lost"),
+                format!(
+                    "{summary}, and start no task meanwhile. Start those hosts. If one is lost, do without it with `ctl node rm --force \
+                     NODE`, or replace it"
+                ),
                 hosts::replace_command(node),
             ),
             None => Obstacle::passing(summary, "ctl node ls"),

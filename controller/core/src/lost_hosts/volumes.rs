@@ -8,6 +8,7 @@ use super::HOST_TIMEOUT;
 use crate::command::{Replacement, VolumeChange};
 use crate::event::Event;
 use crate::object::recovery::Refill;
+use crate::object::volume::LastBackup;
 use crate::object::{Cluster, Node, Volume};
 use crate::recovery::{self, update_recovery};
 use crate::refusal::Refusal;
@@ -112,13 +113,17 @@ pub fn source<'a>(state: &'a State, name: &str, now: Timestamp) -> Source<'a> {
 /// Restored controllers know of a copy only when its node has reported it, some seconds after it has connected.
 fn awaits_copy_report(state: &State, volume: &Volume, now: Timestamp) -> bool {
     let Some(full) = recovery::full(state).filter(|full| !full.is_complete) else { return false };
+    now.since(full.began_at) < 2 * HOST_TIMEOUT && has_unreported_copy(state, volume)
+}
+
+/// Whether a node that is up is to keep a copy of a volume, and has said nothing of it.
+#[must_use]
+pub fn has_unreported_copy(state: &State, volume: &Volume) -> bool {
     let mut unreported = volume
         .copies
         .iter()
         .filter(|(_, copy)| copy.is_wanted && copy.snapshot.is_empty() && copy.error.is_empty());
-
-    now.since(full.began_at) < 2 * HOST_TIMEOUT
-        && unreported.any(|(id, _)| state.node(id).is_some_and(|node| node.is_ready()))
+    unreported.any(|(id, _)| state.node(id).is_some_and(|node| node.is_ready()))
 }
 
 /// The failover of a volume's group, if that loses less than its backup. A recovery to an earlier time takes no copy.
@@ -131,7 +136,7 @@ pub fn best_copy<'a>(state: &'a State, volume: &Volume, now: Timestamp) -> Optio
 
     let group = moves::group_of(state, &Groups::of(state), &volume.name).ok()?;
     let best = failover::best(state, &group, None, now).ok()?;
-    if remedy::has_newer_backup(volume, best.as_of) { None } else { Some((group, best)) }
+    if remedy::has_newer_backups(state, &group, best.as_of) { None } else { Some((group, best)) }
 }
 
 fn find_waiting(state: &State, name: &str) -> Result<Arc<Volume>, Refusal> {
@@ -147,6 +152,18 @@ fn note_refill(state: &mut State, volume: &Volume, data_of: Option<Timestamp>, a
     let refills = &mut state.protection_mut().replacements.refills;
     refills.retain(|_, refill| at.since(refill.at) <= absence);
     refills.insert(volume.name.clone(), Refill { volume_id: volume.id, epoch: volume.epoch, at, data_of });
+}
+
+pub(super) fn note_backup(state: &mut State, name: &str, found: LastBackup) -> Vec<Event> {
+    let Some(known) = state.volume(name) else { return Vec::new() };
+    if known.backups.last.as_ref().is_some_and(|last| last.id == found.id || last.as_of() >= found.as_of()) {
+        return Vec::new();
+    }
+
+    let mut volume = Volume::clone(known);
+    volume.backups.last = Some(found);
+    state.put_volume(volume);
+    vec![Event::VolumeChanged(name.to_owned())]
 }
 
 pub(super) fn restore(

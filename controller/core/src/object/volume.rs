@@ -140,6 +140,17 @@ pub struct LastBackup {
     pub node: NodeId,
     /// When the backup was complete.
     pub at: Timestamp,
+    /// How old its data was by then; `None` if an older agent has made it. Since generation 20.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age: Option<Duration>,
+}
+
+impl LastBackup {
+    /// The backup has what was written until then.
+    #[must_use]
+    pub fn as_of(&self) -> Timestamp {
+        self.at.minus(self.age.unwrap_or_default())
+    }
 }
 
 /// Live data under this volume's name that other nodes had when they joined.

@@ -77,7 +77,7 @@ fn create(cluster: &mut Cluster, name: &str, node: &str, options: Options) -> u6
 
 /// As an agent that says nothing of repositories.
 fn back_up(cluster: &mut Cluster, name: &str, id: &str) {
-    report(cluster, name, VolumeNews::BackedUp { id: id.into(), repository: String::new() });
+    report(cluster, name, VolumeNews::BackedUp { id: id.into(), repository: String::new(), age: None });
     protect(cluster, ProtectionChange::LearnBackups);
 }
 

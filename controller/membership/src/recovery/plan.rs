@@ -8,6 +8,7 @@ use controller_ca::node_client::{Destination, NodeClients};
 use controller_ca::tls::{self, OwnCertificate};
 use controller_ca::{Ca, Role};
 use controller_core::lost_hosts::volumes;
+use controller_core::volume::protection::checks;
 use controller_core::{NodeId, State, Volume, start_check};
 use futures::{StreamExt as _, stream};
 use proto::v1::controller_entry_client::ControllerEntryClient;
@@ -130,11 +131,18 @@ fn lost_volume(state: &State, volume: &Volume, may_take_copy: impl Fn(&NodeId) -
     let (source, data_of_ms) = if let Some(copy) = copy.filter(|copy| may_take_copy(&copy.to.id)) {
         (Source::Copy, copy.as_of.0)
     } else if volumes::has_backups(state, volume) {
-        (Source::Backup, volume.backups.last.as_ref().map_or(0, |last| last.at.0))
+        (Source::Backup, volume.backups.last.as_ref().map_or(0, |last| last.as_of().0))
     } else if volume.ownership.opts_out {
         (Source::Empty, 0)
     } else {
         (Source::Nothing, 0)
     };
-    v1::LostVolume { name: volume.name.clone(), source: source.into(), data_of_ms }
+
+    v1::LostVolume {
+        name: volume.name.clone(),
+        source: source.into(),
+        data_of_ms,
+        may_have_copy: source != Source::Copy && volumes::has_unreported_copy(state, volume),
+        is_backup_damaged: checks::is_damaged(state, volume),
+    }
 }

@@ -20,6 +20,8 @@ use serde::Deserialize;
 use super::RecoveryError;
 
 const MAX_LISTED: usize = 30;
+/// A copy of a cluster no longer counts once the other has made backups alone for this long.
+const COPY_PRESENCE_MS: u64 = 7 * 24 * 3600 * 1000;
 /// For a folder, which may be a network share that hangs.
 const FOLDER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -150,7 +152,8 @@ fn other_cluster<'a>(all: &'a [Snapshot], backup: &Snapshot) -> Option<&'a Snaps
         // The ID of a lineage is the time at which it began.
         let older = other.lineage().min(backup.lineage());
         let newer = other.lineage().max(backup.lineage());
-        other.hostname != backup.hostname || are_copies && last_at(older) > newer
+        let has_ended = last_at(other.lineage()).saturating_add(COPY_PRESENCE_MS) < last_at(backup.lineage());
+        other.hostname != backup.hostname || are_copies && last_at(older) > newer && !has_ended
     })
 }
 
@@ -366,6 +369,13 @@ mod tests {
         let all = backups(&[("a", 10, 30), ("a", 10, 45), ("a", 40, 50)]);
 
         assert!(chosen(&all, None).is_err_and(|why| why.contains("0050") && why.contains("0045")));
+    }
+
+    #[test]
+    fn an_old_manager_that_came_back_for_a_minute_is_forgotten_after_a_week() {
+        let all = backups(&[("a", 10, 30), ("a", 10, 45), ("a", 40, 50), ("a", 40, 50 + COPY_PRESENCE_MS)]);
+
+        assert_eq!(chosen(&all, None), Ok((all[3].short_id.clone(), true, false)));
     }
 
     #[test]

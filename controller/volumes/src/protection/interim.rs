@@ -95,6 +95,10 @@ pub(crate) fn checksum(state: &State) -> u64 {
     state.networks().for_each(|network| sum.add(network.id));
     state.users().for_each(|user| sum.add(user));
 
+    for (location, _) in state.protection().checks.iter().filter(|(_, check)| check.is_damaged) {
+        sum.add(location);
+    }
+
     // If a restored copy has made the last backup, a recovery would take that copy for this cluster's successor.
     let others = state.protection().checks.values().filter_map(|check| check.other_cluster);
     if let Some(at) = others.filter(|other| other.is_twin).map(|other| other.at).max() {

@@ -12,9 +12,9 @@ use controller_core::image::registry::copies::ready_holders;
 use controller_core::lost_hosts::volumes::{self, Source};
 use controller_core::object::recovery::FormerNode;
 use controller_core::volume::protection;
-use controller_core::{NodeId, State, Timestamp, generation, lost_hosts, recovery, try_apply};
+use controller_core::{Node, NodeId, State, Timestamp, Volume, generation, lost_hosts, recovery, try_apply};
 use proto::v1;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::catalog::Catalog;
 use super::{IMAGES_REPOSITORY, cluster, node, record, refused, restore};
@@ -22,6 +22,7 @@ use crate::Context;
 
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(30);
+const LISTING_TIMEOUT: Duration = Duration::from_secs(30);
 /// A new leader looks for the images of the hosts that were given up within this time.
 const REPLACEMENT_PERIOD: Duration = Duration::from_secs(24 * 3600);
 /// For a node to tell the registry of the images that it has restored.
@@ -95,6 +96,11 @@ async fn fetch_images(context: &Context, state: &State, archives: &[String]) -> 
 
 async fn take_steps(context: &Context) {
     while let Some(change) = lost_hosts::next(&context.store.state(), clock()) {
+        // The step is refused if a backup turns out to be newer than the copy.
+        if let RecoveryChange::FailOverVolume { name } = &change {
+            Box::pin(find_later_backups(context, name)).await;
+        }
+
         let command = recovery::command(change, clock());
         if !try_apply(&mut context.store.state(), &command).is_ok_and(|events| !events.is_empty()) {
             return;
@@ -103,6 +109,52 @@ async fn take_steps(context: &Context) {
             return tracing::info!(%error, "the recovery cannot go on yet");
         }
     }
+}
+
+/// A restored State lacks the backups that were made after it. This records those of the volumes that are about to fail over
+/// with `name`. A store that is out of reach does not keep them from their copies.
+async fn find_later_backups(context: &Context, name: &str) {
+    let state = context.store.state();
+    let Some(volume) = state.volume(name).filter(|_| state.protection().recovery.is_some()) else { return };
+    let Some((group, copy)) = volumes::best_copy(&state, volume, clock()) else { return };
+
+    for member in group.names.iter().filter_map(|name| state.volume(name)) {
+        match timeout(LISTING_TIMEOUT, record_latest_backup(context, &state, copy.to, member)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                tracing::info!(volume = member.name, %error, "found no backup to compare with the copy")
+            }
+            Err(_) => {
+                return tracing::warn!(
+                    volume = member.name,
+                    "cannot list the backups in time; taking the copy"
+                );
+            }
+        }
+    }
+}
+
+async fn record_latest_backup(
+    context: &Context,
+    state: &State,
+    node: &Node,
+    volume: &Volume,
+) -> Result<(), ApiError> {
+    let Some(settings) = protection::backup_of(state, volume) else { return Ok(()) };
+    let name = &volume.name;
+    let wanted = v1::VolumeOrigin { volume: name.clone(), is_backup: true, ..v1::VolumeOrigin::default() };
+
+    let catalog = Catalog::read(context, state, node, &wanted).await?;
+    let latest = catalog.candidates(state, &wanted, 0)?.pop().unwrap_or_default();
+    if latest.volume_id != volume.id || catalog.origin(name, &latest).repository != settings.repository(name)
+    {
+        return Ok(());
+    }
+
+    let as_of = Timestamp(latest.created_at_ms);
+    let found = RecoveryChange::FoundBackup { name: name.clone(), id: latest.name, node: node.id, as_of };
+    context.store.propose_checked(recovery::command(found, clock())).await?;
+    Ok(())
 }
 
 /// Restores all that has a node to go to.
@@ -182,9 +234,12 @@ async fn volume(context: &Context, name: &str, id: &str) -> Result<(), ApiError>
     }
     let replacement = restore::stage(context, &state, node, catalog.origin(name, &backup)).await?;
 
-    // An old host may have returned meanwhile, with newer data.
+    // Meanwhile an old host may have returned with newer data, or a node may have reported a newer copy.
     let state = context.store.state();
-    if !protection::awaits_restore(&state, name) {
+    let takes_copy = state.volume(name).is_some_and(|volume| {
+        volume.fence().is_some() || volumes::best_copy(&state, volume, clock()).is_some()
+    });
+    if takes_copy || !protection::awaits_restore(&state, name) {
         return Ok(());
     }
     let command = if state.records(generation::RECOVERY) {

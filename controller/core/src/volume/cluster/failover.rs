@@ -127,7 +127,12 @@ pub fn best<'a>(
     let wait = volumes.iter().map(|volume| wait(volume)).max().unwrap_or_default();
     let lost_at = state.node(&group.node).and_then(|node| node.lost_at()).unwrap_or(now);
 
-    let mut reason = "no node has a complete copy".to_owned();
+    let mut reason = if crate::recovery::is_learning(state) {
+        "copies are not known until the restored controllers have heard from all nodes; see `ctl status`"
+            .to_owned()
+    } else {
+        "no node has a complete copy".to_owned()
+    };
     let mut best: Option<Failover<'a>> = None;
     for node in state.nodes().filter(|node| to.is_none_or(|to| to == node.id)) {
         let Some(copies) = complete_copies(&volumes, &node.id) else { continue };

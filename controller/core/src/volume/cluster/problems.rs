@@ -16,7 +16,15 @@ const BACKUP_GRACE: Duration = Duration::from_secs(10);
 /// One line for each problem.
 #[must_use]
 pub fn problems(state: &State, groups: &Groups<'_>, volume: &Volume, now: Timestamp) -> Vec<String> {
-    of_copies(state, groups, volume, now).into_iter().chain(of_backup(state, volume, now)).collect()
+    let mut problems = of_copies(state, groups, volume, now);
+    problems.extend(of_backup(state, volume, now));
+
+    if volume.options.copies > 0 && crate::recovery::is_learning(state) {
+        problems.push(
+            "its copies count as incomplete until the restored controllers have heard from all nodes".into(),
+        );
+    }
+    problems
 }
 
 /// The problems of a volume's live data, copies and moves.

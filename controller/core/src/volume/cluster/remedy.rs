@@ -101,9 +101,20 @@ fn copy_nodes<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = 
         .filter_map(|(node, _)| state.node(node))
 }
 
-/// Whether a volume's last backup loses less than a copy that has all writes until `copied_at`.
-pub(crate) fn has_newer_backup(volume: &Volume, copied_at: Timestamp) -> bool {
-    volume.backups.last.as_ref().is_some_and(|last| last.at > copied_at.plus(volume.options.every))
+/// Whether backups lose less than the copies of a group, which have all writes until `copied_at` and fail over together.
+pub(crate) fn has_newer_backups(state: &State, group: &Group<'_>, copied_at: Timestamp) -> bool {
+    let is_newer = |volume: &Volume| match &volume.backups.last {
+        _ if protection::checks::is_damaged(state, volume) => false,
+        Some(last) if last.age.is_some() => last.as_of() > copied_at,
+        // Only the end of this backup is known, and its data is somewhat older.
+        Some(last) => last.at > copied_at.plus(volume.options.every),
+        None => false,
+    };
+
+    let volumes = group.names.iter().filter_map(|name| state.volume(name));
+    let mut with_copies =
+        volumes.filter(|volume| !volume.copies.is_empty() && !volume.ownership.opts_out).peekable();
+    with_copies.peek().is_some() && with_copies.all(|volume| is_newer(volume))
 }
 
 fn from_copy(state: &State, volume: &Volume) -> Option<Remedy> {
@@ -111,7 +122,7 @@ fn from_copy(state: &State, volume: &Volume) -> Option<Remedy> {
     let node = copy_nodes(state, volume).next()?;
     let group = moves::group_of(state, &Groups::of(state), name).ok()?;
     match failover::best(state, &group, None, state.time()) {
-        Ok(best) if has_newer_backup(volume, best.as_of) => from_backup(state, volume),
+        Ok(best) if has_newer_backups(state, &group, best.as_of) => from_backup(state, volume),
         Ok(best) => {
             Some(advise(format!("node {} has a copy", best.to.name), format!("ctl volume failover {name}")))
         }

@@ -88,6 +88,13 @@ pub fn outdated(state: &State) -> impl Iterator<Item = &Arc<Volume>> {
     })
 }
 
+/// Whether the repository with a volume's latest backup has failed its check.
+#[must_use]
+pub fn is_damaged(state: &State, volume: &Volume) -> bool {
+    let Some(backup) = backup_of(state, volume) else { return false };
+    state.protection.checks.get(&backup.repository(&volume.name)).is_some_and(|check| check.is_damaged)
+}
+
 fn update(state: &mut State, location: &str, at: Timestamp, change: impl FnOnce(&mut RepositoryCheck)) {
     let in_use: BTreeSet<String> = watched(state).into_iter().map(|watched| watched.location).collect();
     let checks = &mut state.protection_mut().checks;
@@ -165,7 +172,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
         if check.is_damaged {
             let command = watched.command("verify");
             let summary = format!(
-                "the backups of {} failed their check; for the cause and what to do, run `{command}`",
+                "the backups of {} failed their check or a restore; for the cause and what to do, run `{command}`",
                 watched.title()
             );
             findings.push(Finding { summary, command, ..finding });

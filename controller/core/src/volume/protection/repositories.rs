@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{backup_of, checks, places};
-use crate::command::protection::RepositoryReport;
+use crate::command::protection::{Reading, RepositoryReport};
 use crate::ids::NodeId;
 use crate::object::protection::{BackupPlace, Destination, Repository};
 use crate::state::State;
 use crate::time::Timestamp;
+use crate::volume::cluster::failover;
 
 /// The repository of the cluster's state. No volume's name begins with an underscore.
 pub const STATE_REPOSITORY: &str = "_cluster";
@@ -119,7 +120,8 @@ pub(crate) fn learn(state: &mut State) {
     }
 }
 
-/// A node speaks only of the volumes that it has, and of the cluster's state and images.
+/// A node speaks only of the volumes that it has, of the cluster's state and images, and of damage that it has met while
+/// restoring a lost volume.
 fn may_report(state: &State, node: NodeId, report: &RepositoryReport) -> bool {
     let (destination, name) = split(&report.repository);
     if report.volume.is_empty() {
@@ -134,7 +136,11 @@ fn may_report(state: &State, node: NodeId, report: &RepositoryReport) -> bool {
         backup_of(state, volume).is_some_and(|it| it.repository(&volume.name) == report.repository);
     let is_earlier =
         places::of_volume(state, volume.id).iter().any(|it| it.repository() == report.repository);
-    volume.node() == Some(node) && (is_current || is_earlier)
+    let is_failed_restore = report.reading == Some(Reading::Damaged)
+        && report.id.is_empty()
+        && report.deleted.is_empty()
+        && failover::is_lost(state, volume);
+    (volume.node() == Some(node) || is_failed_restore) && (is_current || is_earlier)
 }
 
 /// Records what a node says of a repository. A report that comes twice changes nothing.

@@ -2,8 +2,9 @@
 
 use std::process::ExitCode;
 
+use proto::v1::controllers_client::ControllersClient;
 use proto::v1::swarm_client::SwarmClient;
-use proto::v1::{LostNode, ReplaceNodeRequest, SetNodeRoleRequest};
+use proto::v1::{ListControllersRequest, LostNode, ReplaceNodeRequest, SetNodeRoleRequest};
 
 use crate::cmd::{self, recovery};
 use crate::error::CommandError;
@@ -68,6 +69,22 @@ impl Replacement {
             output::note(&format!("node {name} is a manager again"));
         }
 
-        recovery::follow(global, self.planned_at_ms).await
+        let code = recovery::follow(global, self.planned_at_ms).await?;
+        if self.node.is_manager && code == ExitCode::SUCCESS {
+            warn_of_two_managers(global).await;
+        }
+        Ok(code)
+    }
+}
+
+/// A worker that took over from the only manager makes two, once that is replaced.
+async fn warn_of_two_managers(global: &Global) {
+    let Ok(channel) = cmd::controller(global).await else { return };
+    let listed = ControllersClient::new(channel).list_controllers(ListControllersRequest {}).await;
+
+    if listed.is_ok_and(|listed| listed.get_ref().controllers.len() == 2) {
+        output::note(
+            "the cluster now has two managers, and needs both; promote a third, or make one a worker:  ctl node demote NODE",
+        );
     }
 }

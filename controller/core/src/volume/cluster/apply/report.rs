@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::{change_state, disks, moves};
 use crate::command::{VolumeNews, VolumeReport};
+use crate::generation::RECOVERY;
 use crate::ids::NodeId;
 use crate::object::Volume;
 use crate::object::volume::{LastBackup, Store, Transition, VolumeCopy};
@@ -41,7 +42,7 @@ fn apply_one(
     } else if report.news == VolumeNews::Missing {
         return disks::missing(state, &known.name, at);
     } else {
-        from_own_node(&mut volume, node, report, at)?;
+        from_own_node(state, &mut volume, node, report, at)?;
     }
     if volume.backups.last != known.backups.last {
         protection::checks::backed_up(state, &known);
@@ -62,6 +63,7 @@ fn is_stale_backup(state: &State, volume: &Volume, report: &VolumeReport) -> boo
 }
 
 fn from_own_node(
+    state: &State,
     volume: &mut Volume,
     node: NodeId,
     report: &VolumeReport,
@@ -87,10 +89,11 @@ fn from_own_node(
                 check.was_empty = *is_empty;
             }
         }
-        VolumeNews::BackedUp { id, .. } => {
+        VolumeNews::BackedUp { id, age, .. } => {
             volume.backups.error.clone_from(&report.error);
             if report.error.is_empty() {
-                volume.backups.last = Some(LastBackup { id: id.clone(), node, at });
+                let age = if state.records(RECOVERY) { *age } else { None };
+                volume.backups.last = Some(LastBackup { id: id.clone(), node, at, age });
                 volume.backups.is_outdated = false;
             }
         }

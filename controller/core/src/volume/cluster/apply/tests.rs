@@ -208,6 +208,29 @@ fn after_a_failover_the_old_node_sets_its_data_aside() {
 }
 
 #[test]
+fn a_lost_volume_takes_the_newer_of_copy_and_backup_however_little_they_differ() {
+    let takes_copy = |copy_age, backup_age| {
+        let mut fixture = Fixture::new();
+        let Fixture { one, two, .. } = fixture;
+        let mut volume = fixture.db();
+        volume.options.copies = 1;
+        volume.options.every = Duration::from_secs(60);
+        fixture.state.put_volume(volume);
+        fixture.change(VolumeChange::PlaceCopies { name: "db".into(), group: Vec::new(), nodes: vec![two] });
+
+        let age = Duration::from_secs(copy_age);
+        fixture.report(two, VolumeNews::Copied { snapshot: "1".into(), age, number: 0 });
+        let age = Some(Duration::from_secs(backup_age));
+        fixture.report(one, VolumeNews::BackedUp { id: "b".into(), repository: String::new(), age });
+        fixture.must(Command::RemoveNode { id: one, force: true, at: NOW });
+        crate::lost_hosts::volumes::best_copy(&fixture.state, &fixture.db(), NOW).is_some()
+    };
+
+    assert!(!takes_copy(3, 2));
+    assert!(takes_copy(2, 3), "the backup has ended later, but its data is older");
+}
+
+#[test]
 fn a_late_report_about_a_deleted_copy_does_not_count_for_the_next_one_on_its_node() {
     let mut fixture = Fixture::new();
     let two = fixture.two;
