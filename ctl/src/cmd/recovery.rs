@@ -131,3 +131,9 @@ async fn follow_data(global: &Global, since_ms: u64) -> Result<GetRecoveryRespon
 pub(super) async fn now_ms(global: &Global) -> Result<u64, CommandError> {
     Ok(client(global).await?.get_recovery(GetRecoveryRequest {}).await?.into_inner().now_ms)
 }
+
+/// Controllers that do not know the call are from before rehearsals.
+pub(super) async fn is_rehearsal(global: &Global) -> bool {
+    let Ok(mut client) = client(global).await else { return false };
+    client.get_recovery(GetRecoveryRequest {}).await.is_ok_and(|recovery| recovery.get_ref().is_rehearsal)
+}

@@ -227,9 +227,23 @@ fn a_worker_becomes_the_manager_and_waits_for_a_host_to_replace_the_lost_one() {
 volumes: {{uploads: }}",
             site.image
         );
-        let addition = site.write("web.yaml", web);
-        one.run(&format!("deploy --yes -p shop -f {}/compose.yaml -f {addition}", site.root.display()));
+        let deploy = format!(
+            "deploy --yes -p shop -f {}/compose.yaml -f {}",
+            site.root.display(),
+            site.write("web.yaml", web)
+        );
+        one.run(&deploy);
         one.run("backup create");
+
+        let job = |other: &str| {
+            format!(
+                "{{image: {}, command: 'true', depends_on: [{other}], deploy: {{mode: replicated-job}}}}",
+                site.image
+            )
+        };
+        let jobs = format!("services: {{migrate: {}, thumbnails: {}}}", job("db"), job("web"));
+        one.run(&format!("{deploy} -f {}", site.write("jobs.yaml", jobs)));
+        one.run("backup create --state-only");
 
         site.lose(one, &two);
         let (_, said) = two.agent.refused(&["status"]);
@@ -243,6 +257,15 @@ volumes: {{uploads: }}",
         spare.join(&two, "--replace one ");
         two.expect_rows("monday");
         assert_eq!(two.run("exec shop_db.1 ls /cache"), "");
+
+        // Only the job whose database has gone back is to run again.
+        wait::until("only the migration is left", TIMEOUT, || {
+            let findings = two.findings("recovery")?;
+            let objects: Vec<String> = findings.iter().map(|finding| text(finding, "object")).collect();
+            if objects == ["shop_migrate"] { Ok(()) } else { Err(format!("{findings:?}")) }
+        });
+        two.run("service update --force shop_migrate");
+
         let status = two.wait_for_success("status");
         assert!(status.contains("the newer data in shop_uploads may refer to what it lacks"), "{status}");
         two.run("backup create");

@@ -7,12 +7,12 @@ use super::volumes;
 use crate::finding::{Report, warning};
 use crate::object::alert::{Finding, Severity};
 use crate::object::recovery::{Mode, Refill};
-use crate::object::{Service, TaskState, Volume};
+use crate::object::{Service, StackService, TaskState, Volume};
 use crate::recovery::{self, hosts};
 use crate::state::State;
 use crate::text;
 use crate::time::Timestamp;
-use crate::volume::cluster::{is_gone, owner, remedy};
+use crate::volume::cluster::{is_gone, owner, remedy, services_mounting};
 use crate::volume::protection;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -261,7 +261,7 @@ fn check_refill(report: &mut Report<'_>, volume: &Volume, refill: &Refill) {
 
     for job in state.services_of_stack(owner::stack_of(volume)) {
         let is_known = report.findings.iter().any(|it| it.check == "recovery" && it.object == job.spec.name);
-        if !is_known && has_run_between(state, job, data_of, refill.at) {
+        if !is_known && has_run_between(state, job, data_of, refill.at) && may_write_to(state, job, volume) {
             let job = &job.spec.name;
             report.add_incident(
                 Finding {
@@ -292,6 +292,30 @@ fn newer_volumes<'a>(state: &'a State, stack: &str, data_of: Timestamp) -> Vec<&
         .filter(|volume| owner::stack_of(volume) == stack && has_survived(volume))
         .map(|volume| volume.name.as_str())
         .collect()
+}
+
+/// Whether a job mounts a volume, or depends on a service that does. One that depends on nothing may write anywhere.
+fn may_write_to(state: &State, job: &Service, volume: &Volume) -> bool {
+    let stack = state.stack(owner::stack_of(volume));
+    let declared: Vec<&StackService> =
+        stack.and_then(|it| it.wanted()).into_iter().flat_map(|it| &it.services).collect();
+    let dependencies_of = |name: &str| {
+        let service = declared.iter().find(|service| service.spec.name == name);
+        service.into_iter().flat_map(|service| &service.depends_on).map(|other| other.service.as_str())
+    };
+
+    let mut open: Vec<&str> = dependencies_of(&job.spec.name).collect();
+    if open.is_empty() {
+        return true;
+    }
+
+    let mut reached = BTreeSet::from([job.spec.name.as_str()]);
+    while let Some(name) = open.pop() {
+        if reached.insert(name) {
+            open.extend(dependencies_of(name));
+        }
+    }
+    services_mounting(state, &volume.name).any(|service| reached.contains(service.spec.name.as_str()))
 }
 
 fn has_run_between(state: &State, service: &Service, from: Timestamp, until: Timestamp) -> bool {

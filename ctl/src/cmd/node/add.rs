@@ -156,6 +156,7 @@ async fn check(
         controllers: &controllers,
         name: replacement.map(Replacement::name).or(args.name.as_deref()),
         replaces: replacement.is_some(),
+        is_rehearsal: crate::cmd::recovery::is_rehearsal(global).await,
         packages: packages.as_deref(),
         asked: begun..=jiff::Timestamp::now().as_second(),
     };

@@ -27,6 +27,8 @@ pub(super) struct Known<'k> {
     pub(super) name: Option<&'k str>,
     /// The node of that name is lost, and the host takes its place.
     pub(super) replaces: bool,
+    /// The cluster is a copy of one that goes on.
+    pub(super) is_rehearsal: bool,
     pub(super) packages: Option<&'k [Package]>,
     /// This machine's time while the host was asked, in seconds.
     pub(super) asked: RangeInclusive<i64>,
@@ -150,7 +152,19 @@ impl Plan {
                 other.cluster_id
             ));
         }
+
+        let has_same_cluster_id = identity.as_ref().is_some_and(|own| own.cluster_id == known.cluster_id);
         self.node = identity.and_then(|own| known.nodes.iter().find(|node| node.id == own.node_id).cloned());
+
+        // A restored cluster has the ID of its original. A host that was only removed from this one is connected to none.
+        if has_same_cluster_id && self.node.is_none() && (known.is_rehearsal || facts.has("connected")) {
+            self.problems.push(
+                "it is a node of another copy of this cluster, such as the real one beside a rehearsal; use another host, or \
+                 run `ctl cluster leave` on it first"
+                    .to_owned(),
+            );
+        }
+
         if let Some(node) = &self.node {
             self.name.clone_from(&node.name);
             if known.name.is_some_and(|name| name != node.name) {
@@ -207,6 +221,7 @@ mod tests {
                 packages,
                 asked,
                 replaces: false,
+                is_rehearsal: false,
             },
         )
     }
@@ -223,6 +238,7 @@ mod tests {
             ("@root", "@root|@missing tar", "no tar"),
             ("@root", "@root|@port", "7444"),
             ("@root", r#"@root|@identity {"node_id":"n","cluster_id":"c2"}"#, "another cluster (c2)"),
+            ("@root", r#"@root|@connected|@identity {"node_id":"n","cluster_id":"c1"}"#, "another copy"),
             ("6.1.0", "5.4.0", "5.10 or later"),
             ("xfs", "nfs", "is on nfs"),
             ("9000000", "2048", "2 MiB free"),
@@ -235,6 +251,12 @@ mod tests {
             let problems = planned(&FIT.replace(fact, instead)).problems;
             assert!(problems.len() == 1 && problems[0].contains(said), "{said}: {problems:?}");
         }
+    }
+
+    #[test]
+    fn a_host_that_was_removed_from_the_cluster_can_be_added_again() {
+        let removed = FIT.replace("@root", r#"@root|@identity {"node_id":"n","cluster_id":"c1"}"#);
+        assert_eq!(planned(&removed).problems, [""; 0]);
     }
 
     #[test]
