@@ -1,5 +1,6 @@
 //! The NodeLink service: how controllers reach nodes behind a NAT, and nodes that have lost them.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use agent_engine::problems;
@@ -55,10 +56,11 @@ impl NodeLink for LinkApi {
     ) -> Reply<AnnounceControllersResponse> {
         let announced = &request.get_ref().addresses;
         // Behind a NAT the caller does not know that address of its own.
-        let seen = announced
-            .first()
-            .zip(request.remote_addr())
-            .map(|(caller, source)| dial::with_host(caller, source.ip().to_canonical()));
+        let source = request.remote_addr().map(|source| source.ip().to_canonical());
+        // A session to the caller's overlay address would make this node's overlay address its recorded one.
+        let source =
+            source.filter(|source| !matches!(source, IpAddr::V4(address) if address.is_link_local()));
+        let seen = announced.first().zip(source).map(|(caller, source)| dial::with_host(caller, source));
         self.0.send_if_modified(|link| {
             let mut is_news = false;
             for address in seen.iter().chain(announced).take(MAX_CONTROLLERS) {

@@ -244,6 +244,7 @@ fn client_tls(context: &Context) -> Result<ClientTlsConfig, CommandError> {
                 Kind::Environment,
                 format!("cannot read {} of the context: {error}", path.display()),
             )
+            .hint("if this host was a manager and is a worker now, run the command on a manager")
             .hint("a `ctl dev` cluster belongs to the user who started it; starting it writes a new context")
             .hint("for other clusters, ask an administrator for credentials:  ctl user create NAME --out DIR")
         })

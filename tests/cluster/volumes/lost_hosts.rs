@@ -243,7 +243,7 @@ volumes: {{uploads: }}",
         };
         let jobs = format!("services: {{migrate: {}, thumbnails: {}}}", job("db"), job("web"));
         one.run(&format!("{deploy} -f {}", site.write("jobs.yaml", jobs)));
-        one.run("backup create --state-only");
+        wait_until_saved(&one);
 
         site.lose(one, &two);
         let (_, said) = two.agent.refused(&["status"]);

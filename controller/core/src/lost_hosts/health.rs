@@ -259,6 +259,8 @@ fn check_refill(report: &mut Report<'_>, volume: &Volume, refill: &Refill) {
         ..warning("failover", "volume", name)
     });
 
+    check_trash(report, volume, data_of, refill.at);
+
     for job in state.services_of_stack(owner::stack_of(volume)) {
         let is_known = report.findings.iter().any(|it| it.check == "recovery" && it.object == job.spec.name);
         if !is_known && has_run_between(state, job, data_of, refill.at) && may_write_to(state, job, volume) {
@@ -275,6 +277,33 @@ fn check_refill(report: &mut Report<'_>, volume: &Volume, refill: &Refill) {
             );
         }
     }
+}
+
+/// Data that a user replaced after the backup may be in the trash of another node, and is deleted there within a day.
+fn check_trash(report: &mut Report<'_>, volume: &Volume, data_of: Timestamp, refilled_at: Timestamp) {
+    let name = &volume.name;
+    let trashed_at = |key: &str| {
+        let (time, _number) = key.rsplit_once(".trash-")?.1.split_once('-')?;
+        time.parse().ok().map(Timestamp)
+    };
+
+    let later = protection::in_trash(report.state, name).filter(|(_, key, entry)| {
+        entry.is_live
+            && entry.id == volume.id
+            && trashed_at(key).is_some_and(|at| data_of < at && at < refilled_at)
+    });
+    let Some((node, key, _)) = later.max_by_key(|(_, key, _)| trashed_at(key)) else { return };
+
+    let finding = Finding {
+        summary: format!(
+            "volume {name} came back with older data than the trash of node {} has for a day; take that, unless you had a reason \
+             to replace it",
+            node.name
+        ),
+        command: format!("ctl volume undelete {key}"),
+        ..warning("two-histories", "volume", name)
+    };
+    report.add_incident(finding, refilled_at);
 }
 
 /// The volumes of a stack that were on surviving hosts, and so did not go back to the data of `data_of`.

@@ -22,6 +22,8 @@ use super::RecoveryError;
 const MAX_LISTED: usize = 30;
 /// A copy of a cluster no longer counts once the other has made backups alone for this long.
 const COPY_PRESENCE_MS: u64 = 7 * 24 * 3600 * 1000;
+const OLD_PASSWORD_HINT: &str = "If the password has changed since, give the one of that time with --old-password-file, or to \
+                                 `controller restore` with --passphrase-file";
 /// For a folder, which may be a network share that hangs.
 const FOLDER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -206,7 +208,7 @@ impl Source {
         let chosen = chosen.clone();
         let file = repository.read(&chosen.short_id, Stdio::piped()).map_err(RecoveryError::Source)?;
         let mut saved = backup::open(&file, old_password.unwrap_or(&keys.password))
-            .map_err(|error| failed(format!("backup {}: {error}", chosen.title())))?;
+            .map_err(|error| failed(format!("backup {}: {error}. {OLD_PASSWORD_HINT}", chosen.title())))?;
         let ca = Ca::in_memory(&saved.authority)?;
         // The store may have moved, or have other keys by now.
         let found = ProtectionChange::FoundAt { to: destination.to_owned(), secret: seal(&ca, secret)? };

@@ -122,7 +122,7 @@ async fn find_later_backups(context: &Context, name: &str) {
         match timeout(LISTING_TIMEOUT, record_latest_backup(context, &state, copy.to, member)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
-                tracing::info!(volume = member.name, %error, "found no backup to compare with the copy")
+                tracing::info!(volume = member.name, %error, "found no backup to compare with the copy");
             }
             Err(_) => {
                 return tracing::warn!(
@@ -168,7 +168,10 @@ async fn restore_all(context: &Context) {
     let mut failure = images(context, archives).await.err().map(|error| format!("images: {error}"));
     for (name, id) in volumes::waiting(&state) {
         if let Err(error) = volume(context, name, id).await {
-            failure.get_or_insert(format!("volume {name}: {error}; to do without it: ctl volume rm {name}"));
+            let hint = secret_hint(&state, name);
+            failure.get_or_insert(format!(
+                "volume {name}: {error}{hint}; to do without it: ctl volume rm {name}"
+            ));
         }
     }
 
@@ -177,6 +180,16 @@ async fn restore_all(context: &Context) {
     if let Some(error) = failure.or(recorded.err().map(|error| error.to_string())) {
         tracing::warn!(error, "cannot restore all of the cluster yet");
         wait_for_retry(context, &state).await;
+    }
+}
+
+/// A restored State may have outdated keys for a volume's own backups, and its stack cannot be deployed yet.
+fn secret_hint(state: &State, volume: &str) -> String {
+    match state.volume(volume).and_then(|volume| volume.options.backup.as_ref()) {
+        Some(backup) => {
+            format!("; if its password or keys have changed, run `ctl secret update {} FILE`", backup.secret)
+        }
+        None => String::new(),
     }
 }
 

@@ -307,6 +307,22 @@ fn what_an_earlier_failover_has_left_is_no_second_history_of_a_refilled_volume()
 }
 
 #[test]
+fn data_in_a_trash_that_is_newer_than_the_backup_of_a_refilled_volume_is_named() {
+    let mut fixture = Fixture::new();
+    let Volume { id, epoch, .. } = fixture.db();
+    let refill = Refill { volume_id: id, epoch, at: Timestamp(4000), data_of: Some(Timestamp(2000)) };
+    let entry = DiskVolume { name: "db".into(), id, epoch, is_live: true, ..DiskVolume::default() };
+    let entries = [1000, 3000, 4500].map(|at| (format!("db.trash-{at}-1"), entry.clone())).into();
+    let protection = fixture.state.protection_mut();
+    protection.replacements.refills.insert("db".into(), refill);
+    protection.trash.insert(fixture.two, Trash { entries, ..Trash::default() }.into());
+
+    let findings = crate::health::findings(&fixture.state, &Observed::default(), NOW);
+    let found = findings.iter().find(|it| it.check == "two-histories").unwrap();
+    assert_eq!(found.command, "ctl volume undelete db.trash-3000-1");
+}
+
+#[test]
 fn the_log_stores_no_permit_so_that_older_controllers_read_it() {
     let change = VolumeChange::Remove { name: "db".into(), permitted: permitted() };
     let stored = r#"{"remove":{"name":"db"}}"#;
