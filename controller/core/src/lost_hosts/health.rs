@@ -327,7 +327,7 @@ fn newer_volumes<'a>(state: &'a State, stack: &str, data_of: Timestamp) -> Vec<&
 fn may_write_to(state: &State, job: &Service, volume: &Volume) -> bool {
     let stack = state.stack(owner::stack_of(volume));
     let declared: Vec<&StackService> =
-        stack.and_then(|it| it.wanted()).into_iter().flat_map(|it| &it.services).collect();
+        stack.and_then(|it| it.current()).into_iter().flat_map(|it| &it.content.services).collect();
     let dependencies_of = |name: &str| {
         let service = declared.iter().find(|service| service.spec.name == name);
         service.into_iter().flat_map(|service| &service.depends_on).map(|other| other.service.as_str())

@@ -82,13 +82,13 @@ fn two_histories(state: &State, node: &str, kept: &str) -> Option<Finding> {
     let epoch_if_of = |id: u64| suffix.strip_prefix(&format!("{}-", id / 1000))?.parse::<u64>().ok();
 
     let refill = state.protection.replacements.refills.get(name);
-    let cause = if refill.is_some_and(|it| epoch_if_of(it.volume_id).is_some_and(|epoch| epoch >= it.epoch)) {
-        format!("it went on without node {node}, which is back with what it had")
-    } else if epoch_if_of(volume.id) == Some(volume.epoch) && volume.node_name != node {
+    let cause = if epoch_if_of(volume.id) == Some(volume.epoch) && volume.node_name != node {
         format!(
             "node {} lacks writes that node {node} has, as when a server is put back from a snapshot",
             volume.node_name
         )
+    } else if refill.is_some_and(|it| epoch_if_of(it.volume_id).is_some_and(|epoch| epoch >= it.epoch)) {
+        format!("it went on without node {node}, which is back with what it had")
     } else {
         return None;
     };
