@@ -1,5 +1,4 @@
 //! Five hosts under load: controllers on the first three, agents on the last four.
-#![expect(clippy::print_stdout, reason = "the table is what `make operations` is for")]
 
 use std::collections::BTreeMap;
 use std::ops::Range;
