@@ -37,6 +37,11 @@ pub(crate) fn subject(volume: &str) -> String {
     format!("age of volume {volume}")
 }
 
+fn time(ms: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(i64::try_from(ms).unwrap_or_default()).unwrap_or_default();
+    format!("{time:.0}")
+}
+
 /// Records a backup, before the controllers hear of it.
 pub(crate) fn note_backup(stored: &Stored, epoch: u64, id: &str) {
     let file = stored.dir.join(LAST_BACKUP_FILE);
@@ -63,7 +68,9 @@ pub(crate) fn compare_with_last_backup(stored: &Stored, assigned: &VolumeAssignm
     {
         let summary = format!(
             "volume {name} lacks writes that its last backup has, as when a server is put back from a snapshot. Keep the data \
-             in use with `ctl backup create --volume {name}`, or take the backup: ctl backup restore {name}@{}",
+             in use with `ctl backup create --volume {name}`, or take the backup, with the writes until {}: ctl backup restore \
+             {name}@{}",
+            time(if known.last_as_of_ms == 0 { known.last_at_ms } else { known.last_as_of_ms }),
             known.last_id
         );
         problems::set(&subject(name), [summary]);
@@ -109,7 +116,12 @@ impl ClusterVolumes {
         self.store().promote_snapshot(&copy, latest, self.unfinished(name)?).await?;
         let kept = self.store().set_aside(name, mark).await?;
 
-        warn!(volume = name, kept, "a copy is newer than its volume, and is kept under another name");
+        let summary = format!(
+            "the copy of volume {name} is newer than the volume, and was kept as {kept}. It has the writes until {}; if the \
+             status offers a backup too, take the later one",
+            time(snapshot_name::time(latest))
+        );
+        problems::set(&subject(&kept), [summary]);
         Ok(())
     }
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use agent_base::problems;
 use agent_engine::volume::{Act, ActKind, is_set_aside};
 use proto::v1::data_act::Kind;
 use proto::v1::volume_reports_client::VolumeReportsClient;
 use proto::v1::{DataAct, ReportTrashRequest, TrashEntry};
 
-use super::{ClusterVolumes, Fault, controllers, trash};
+use super::{ClusterVolumes, Fault, controllers, old_disk, trash};
 
 /// A prune removes many volumes, which are reported together.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -19,9 +20,15 @@ impl ClusterVolumes {
         let mut sessions = self.0.knows_disks.subscribe();
         let mut changes = self.store().changes();
         let mut reported = None;
+        let mut set_aside: Vec<String> = Vec::new();
 
         loop {
             let contents = self.trash_contents();
+            for gone in set_aside.iter().filter(|name| !contents.set_aside.contains(name)) {
+                problems::clear(&old_disk::subject(gone));
+            }
+            set_aside.clone_from(&contents.set_aside);
+
             let acts = self.store().unreported_acts();
             let is_news = reported.as_ref() != Some(&contents) || !acts.is_empty();
 

@@ -240,6 +240,7 @@ fn backup(state: &State, volume: &Volume, wanted: &Backup) -> v1::AssignedBackup
         interval_ms: if of_cluster.is_some() { 0 } else { milliseconds(wanted.every) },
         last_at_ms: volume.backups.last.as_ref().map_or(0, |last| last.at.0),
         last_id: volume.backups.last.as_ref().map(|last| last.id.clone()).unwrap_or_default(),
+        last_as_of_ms: volume.backups.last.as_ref().map_or(0, |last| last.as_of().0),
         before: wanted.before.clone(),
         after: wanted.after.clone(),
         service: wanted.service.clone(),

@@ -101,6 +101,9 @@ pub struct BackupRow {
     /// Backups that were made at one instant have the same time.
     #[serde(skip)]
     pub created_at_ms: u64,
+    /// The lineage of the cluster that made it, if that is another one; else 0.
+    #[serde(skip)]
+    pub other_lineage: u64,
     /// Rises from each backup of a volume to its next, also where a clock was wrong.
     #[serde(skip)]
     order_ms: u64,
@@ -119,6 +122,7 @@ impl BackupRow {
             size_bytes: (backup.size_bytes != 0).then_some(backup.size_bytes),
             made_by: backup.is_of_other_cluster.then_some(OTHER_CLUSTER),
             created_at_ms: backup.created_at_ms,
+            other_lineage: if backup.is_of_other_cluster { backup.lineage } else { 0 },
             // Older agents tell no order.
             order_ms: if backup.order_ms == 0 { backup.created_at_ms } else { backup.order_ms },
         }

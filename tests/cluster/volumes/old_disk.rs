@@ -34,6 +34,12 @@ fn wait_for_warning(app: &App<'_>, words: &str) -> [String; 2] {
     })
 }
 
+/// The time until which a finding says that some data has the writes.
+fn time_of(summary: &str) -> jiff::Timestamp {
+    let (_, rest) = summary.split_once("the writes until ").expect("it has a time");
+    rest[..=rest.find('Z').expect("it is in UTC")].parse().expect("it is a time")
+}
+
 #[test]
 fn a_copy_and_a_backup_that_are_newer_than_their_volume_are_kept_and_named() {
     on_nodes(2, |app| {
@@ -61,6 +67,8 @@ volumes: {data: {driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1s
         expect_rows(app, "monday");
         let [_, take_copy] = wait_for_warning(app, "has two histories");
         let [summary, _] = wait_for_warning(app, "lacks writes that its last backup has");
+        let [of_copy, _] = wait_for_warning(app, "is newer than the volume, and was kept");
+        assert!(time_of(&summary) <= time_of(&of_copy), "{summary}\n{of_copy}");
         copied(app, "app_data", 1);
 
         let (_, take_backup) = summary.rsplit_once(": ctl ").expect("it ends with a command");

@@ -41,7 +41,7 @@ pub(crate) struct Catalog {
     replaced_at_ms: u64,
     /// Where it has looked, for messages.
     title: String,
-    /// The caller has named a repository, and it is not the volume's own.
+    /// The caller has named a repository that is not the volume's own, or another cluster.
     is_foreign: bool,
 }
 
@@ -219,6 +219,12 @@ impl Catalog {
         }
     }
 
+    /// Leaves only the backups of another cluster, which a user has asked for, as if they were this one's.
+    pub(crate) fn adopt(&mut self, lineage: u64) {
+        self.backups.retain(|backup| backup.lineage == lineage);
+        self.is_foreign = true;
+    }
+
     fn add(&mut self, access: &Access, backups: Vec<v1::Snapshot>) {
         for backup in backups {
             if self.access.insert(backup.name.clone(), access.clone()).is_none() {
@@ -347,7 +353,7 @@ impl Catalog {
             return false;
         }
 
-        let mut own = self.backups.iter().filter(|backup| !backup.is_of_other_cluster);
+        let mut own = self.backups.iter().filter(|backup| self.is_foreign || !backup.is_of_other_cluster);
         if until_ms == 0 {
             return volume.backups.last.is_none() && own.next().is_none();
         }
@@ -455,6 +461,18 @@ mod tests {
         assert_eq!(chosen(&catalog, "", 0).unwrap(), "/b/new@b30");
         assert_eq!(chosen(&catalog, "", 25).unwrap(), "/b/old@b20");
         assert_eq!(chosen(&catalog, "b10", 0).unwrap(), "/b/old@b10");
+    }
+
+    #[test]
+    fn a_time_means_the_backups_of_another_cluster_only_on_request() {
+        let place = place("v", 1);
+        let mut catalog = catalog(&[(&place, 10), (&place, 20), (&place, 25)]);
+        catalog.backups[1].is_of_other_cluster = true;
+        catalog.backups[1].lineage = 15;
+        assert_eq!(chosen(&catalog, "", 20).unwrap(), "/b/v@b10");
+
+        catalog.adopt(15);
+        assert_eq!(chosen(&catalog, "", 30).unwrap(), "/b/v@b20");
     }
 
     #[test]

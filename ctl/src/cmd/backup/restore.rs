@@ -49,6 +49,18 @@ struct Choice {
     at_ms: u64,
     /// The ID of the backup, if the scope is one volume; empty to choose by time.
     id: String,
+    /// The other cluster whose backups the time means; 0 for this one.
+    lineage: u64,
+}
+
+impl Choice {
+    fn by_time(scope: Scope, at_ms: u64) -> Self {
+        Self { scope, at_ms, id: String::new(), lineage: 0 }
+    }
+
+    fn by_id(volume: &str, id: &str) -> Self {
+        Self { id: id.to_owned(), ..Self::by_time(Scope::Volume(volume.to_owned()), 0) }
+    }
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError> {
@@ -135,7 +147,7 @@ fn check_has_backup(scope: &Scope, plan: &Plan, name: &str) -> Result<(), Comman
 async fn choose(global: &Global, args: &Args) -> Result<Choice, CommandError> {
     let scope = args.selection.scope();
     let Some(name) = &args.backup else {
-        return Ok(Choice { scope, at_ms: args.when.at_ms(), id: String::new() });
+        return Ok(Choice::by_time(scope, args.when.at_ms()));
     };
 
     // This needs no listing, so it also finds the backup of a volume that was removed.
@@ -143,7 +155,7 @@ async fn choose(global: &Global, args: &Args) -> Result<Choice, CommandError> {
         && scope == Scope::Cluster
         && !id.is_empty()
     {
-        return Ok(Choice { scope: Scope::Volume(volume.to_owned()), at_ms: 0, id: id.to_owned() });
+        return Ok(Choice::by_id(volume, id));
     }
 
     let listing = list::find(global, &args.selection, &args.place).await?;
@@ -160,8 +172,10 @@ async fn choose(global: &Global, args: &Args) -> Result<Choice, CommandError> {
 /// as they were then: they are backed up just before it.
 fn choice_for(scope: Scope, backup: &BackupRow) -> Choice {
     match (&scope, &backup.volume) {
-        (Scope::Stack(_), _) | (_, None) => Choice { scope, at_ms: backup.created_at_ms, id: String::new() },
-        (_, Some(volume)) => Choice { scope: Scope::Volume(volume.clone()), at_ms: 0, id: backup.id.clone() },
+        (Scope::Stack(_), _) | (_, None) => {
+            Choice { lineage: backup.other_lineage, ..Choice::by_time(scope, backup.created_at_ms) }
+        }
+        (_, Some(volume)) => Choice::by_id(volume, &backup.id),
     }
 }
 
@@ -181,6 +195,7 @@ async fn make_plan(
 
     for mut request in dry_runs {
         request.node = global.node.clone().unwrap_or_default();
+        request.lineage = choice.lineage;
         for origin in &mut request.volumes {
             origin.snapshot.clone_from(&choice.id);
             *origin = located(origin, place);
@@ -254,13 +269,13 @@ mod tests {
     #[test]
     fn the_id_of_one_volumes_backup_never_restores_the_whole_cluster() {
         let of_volume = BackupRow::of_volume("shop_db", None, &snapshot());
-        let alone = Choice { scope: Scope::Volume("shop_db".into()), at_ms: 0, id: "4f0c21ab".into() };
+        let alone = Choice::by_id("shop_db", "4f0c21ab");
         assert_eq!(choice_for(Scope::Cluster, &of_volume), alone);
 
-        let stack = Choice { scope: Scope::Stack("shop".into()), at_ms: 5000, id: String::new() };
+        let stack = Choice::by_time(Scope::Stack("shop".into()), 5000);
         assert_eq!(choice_for(stack.scope.clone(), &of_volume), stack);
 
-        let all = Choice { scope: Scope::Cluster, at_ms: 5000, id: String::new() };
+        let all = Choice::by_time(Scope::Cluster, 5000);
         assert_eq!(choice_for(Scope::Cluster, &BackupRow::of_state(&snapshot())), all);
     }
 

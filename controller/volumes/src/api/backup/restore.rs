@@ -22,7 +22,7 @@ pub(super) async fn restore(
     request: v1::RestoreRequest,
 ) -> Result<v1::RestoreResponse, ApiError> {
     let state = context.store.state();
-    let mut origins = request.volumes;
+    let mut origins = request.volumes.clone();
     let mut warnings = Vec::new();
     if !request.stack.is_empty() {
         let latest = |volume| v1::VolumeOrigin { volume, is_backup: true, ..v1::VolumeOrigin::default() };
@@ -35,7 +35,7 @@ pub(super) async fn restore(
         return Err(refused(format!("a restore takes 1 to {MAX_VOLUMES} volumes")));
     }
     if !request.stack.is_empty() {
-        warnings.extend(Box::pin(leave_newer(context, &state, &mut origins, request.at_ms)).await?);
+        warnings.extend(Box::pin(leave_newer(context, &state, &mut origins, &request)).await?);
     }
     let nodes = place(&state, &origins, &request.node)?;
 
@@ -50,7 +50,7 @@ pub(super) async fn restore(
             continue;
         }
 
-        let catalog = Box::pin(Catalog::read(context, &state, node, origin)).await?;
+        let catalog = Box::pin(read_catalog(context, &state, node, origin, request.lineage)).await?;
         candidates.push(catalog.candidates(&state, origin, request.at_ms)?);
         // A backup that is out of reach may be the one that the time means.
         if request.at_ms != 0 {
@@ -91,20 +91,36 @@ pub(super) async fn restore(
     Ok(v1::RestoreResponse { backups, warnings })
 }
 
+/// With a `lineage`, it has only the backups of that cluster.
+async fn read_catalog(
+    context: &Context,
+    state: &State,
+    node: &Node,
+    origin: &v1::VolumeOrigin,
+    lineage: u64,
+) -> Result<Catalog, ApiError> {
+    let mut catalog = Catalog::read(context, state, node, origin).await?;
+    if lineage != 0 {
+        catalog.adopt(lineage);
+    }
+    Ok(catalog)
+}
+
 /// Takes the volumes out that a stack got after its backup, and names them. If that would leave none, all stay in, and the
 /// restore says why there is nothing to restore.
 async fn leave_newer(
     context: &Context,
     state: &State,
     origins: &mut Vec<v1::VolumeOrigin>,
-    until_ms: u64,
+    request: &v1::RestoreRequest,
 ) -> Result<Vec<String>, ApiError> {
+    let until_ms = request.at_ms;
     let mut newer = Vec::new();
     for origin in origins.iter() {
         let Some(volume) = state.volume(&origin.volume) else { continue };
         let may_be_newer = if until_ms == 0 { volume.backups.last.is_none() } else { origins.len() > 1 };
         if may_be_newer
-            && Catalog::read(context, state, node::near(state, &volume.name)?, origin)
+            && read_catalog(context, state, node::near(state, &volume.name)?, origin, request.lineage)
                 .await?
                 .is_newer(volume, until_ms)
         {
