@@ -99,6 +99,7 @@ pub(super) async fn prepare(
                 let error = CommandError::new(Kind::NotFound, format!("image {image} has not been built"));
                 return Err(project.locate(key, "build", error.hint("deploy without --no-build")));
             }
+            keep_loaded(client, spec, deployed).await?;
             continue;
         };
         let reference = &source.reference;
@@ -107,6 +108,7 @@ pub(super) async fn prepare(
         // A new service takes the image of the deployed ones that it shares it with.
         let equivalent =
             before.into_iter().chain(deployed).find_map(|old| sources::equivalent(old, digest?, reference));
+        let origin = digest.or(sources::of_loaded(&image)).map(str::to_owned);
         spec.container.get_or_insert_default().image = match equivalent {
             Some(old) if old != reference && ship::is_in_cluster(&client.target, old).await? => {
                 old.to_owned()
@@ -116,9 +118,28 @@ pub(super) async fn prepare(
                 reference.clone()
             }
         };
-        sources::record(spec, before, digest);
+        sources::record(spec, before, origin.as_deref());
     }
     Ok(Some(LocalImages { builder, sources }))
+}
+
+/// For a local image that this machine lacks, as after a recovery, takes the one that an earlier deploy has sent.
+async fn keep_loaded(
+    client: &Client,
+    spec: &mut ServiceSpec,
+    deployed: &[ServiceSpec],
+) -> Result<(), CommandError> {
+    let name = image_of(spec).to_owned();
+    let before = deployed.iter().find(|old| old.name == spec.name);
+
+    if let Some(sent) = before.into_iter().chain(deployed).find_map(|old| sources::loaded_as(old, &name))
+        && ship::is_in_cluster(&client.target, sent).await?
+    {
+        client.warn(&format!("image {name} is not on the host that deploys, so service {} gets the one that was deployed under that name", spec.name));
+        sent.clone_into(&mut spec.container.get_or_insert_default().image);
+        sources::record(spec, before, Some(&name));
+    }
+    Ok(())
 }
 
 /// Whether a local image must not stand in for this name: the cluster's own registry has the repository, or a trust rule

@@ -1,5 +1,6 @@
 //! Recognises a deployed image that another machine built from the same sources. Its ID differs from that of a new build,
-//! because of file times, so the service carries a label with the digest of its sources.
+//! because of file times, so the service carries a label with the digest of its sources. The source of an image that was only
+//! loaded is its local name.
 
 use proto::BUILD_SOURCES_LABEL;
 use proto::v1::ServiceSpec;
@@ -16,6 +17,16 @@ pub(super) fn equivalent<'a>(deployed: &'a ServiceSpec, sources: &str, reference
     let has_same_name = image.split('@').next() == reference.split('@').next();
     (has_same_name && deployed.labels.get(BUILD_SOURCES_LABEL) == Some(&label(sources, image)))
         .then_some(image)
+}
+
+/// The sources of an image that a deploy did not build, if no registry can have its name.
+pub(super) fn of_loaded(name: &str) -> Option<&str> {
+    (container_spec::image::registry(name) == "localhost").then_some(name)
+}
+
+/// The image of a deployed service, if that came from a local image of this name.
+pub(super) fn loaded_as<'a>(deployed: &'a ServiceSpec, name: &str) -> Option<&'a str> {
+    equivalent(deployed, of_loaded(name)?, image_of(deployed))
 }
 
 /// Labels a service with the sources of its image. The label changes only with the image, so that it is never the
@@ -49,6 +60,16 @@ mod tests {
         assert_eq!(equivalent(&deployed, "same", "renamed@2"), None);
         let by_hand = ServiceSpec { labels: deployed.labels, ..service("web@3", None, None) };
         assert_eq!(equivalent(&by_hand, "same", "web@2"), None);
+    }
+
+    #[test]
+    fn a_loaded_image_is_recognised_only_by_its_whole_name_and_if_no_registry_can_have_it() {
+        let deployed = |name| service("db@1", None, of_loaded(name));
+        assert_eq!(loaded_as(&deployed("localhost/db:1"), "localhost/db:1"), Some("db@1"));
+        assert_eq!(loaded_as(&deployed("localhost/db:1"), "localhost/db:2"), None);
+        for name in ["db:1", "localhost:5000/db:1"] {
+            assert_eq!(loaded_as(&deployed(name), name), None);
+        }
     }
 
     #[test]
