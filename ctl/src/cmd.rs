@@ -23,6 +23,7 @@ mod listing;
 pub mod logging;
 pub mod login;
 pub mod network;
+pub(crate) mod no_context;
 pub mod node;
 mod program;
 mod recovery;

@@ -15,6 +15,14 @@ use crate::error::CommandError;
 
 /// Performs the command.
 pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
+    let global = cli.global.clone();
+    match run_command(cli).await {
+        Ok(code) => Ok(code),
+        Err(error) => Err(crate::cmd::no_context::explain(&global, error).await),
+    }
+}
+
+async fn run_command(cli: Cli) -> Result<ExitCode, CommandError> {
     let mut global = cli.global;
     match cli.command {
         Command::Dev(args) => dev::run(args).await,

@@ -183,6 +183,7 @@ impl Config {
         let wanted = name.unwrap_or(&self.current);
         if wanted.is_empty() {
             return Err(CommandError::new(Kind::Environment, "ctl does not know any cluster yet")
+                .because(Some(Reason::NoContext))
                 .hint("start one on this machine:  ctl cluster init, or for a try  ctl dev")
                 .hint("or add an existing one:  ctl context create")
                 .hint(HINT));

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use ctl_client::Target;
 use ctl_client::view::printable;
 use ctl_client::view::status::{StatusView, health, severity_name, tallies, worst};
-use proto::v1::{Finding, GetInfoRequest, GetStatusRequest, GetStatusResponse, Severity};
+use proto::v1::{Finding, GetStatusRequest, GetStatusResponse, Severity};
 
-use crate::error::{CommandError, Kind};
+use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::{self, Format, time};
 
@@ -27,10 +27,6 @@ pub struct Args {
 /// Prints the status. The exit code tells the severity of the worst finding.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let target = Target::from(global);
-    if !target.has_cluster() {
-        check_not_on_a_node(&target).await?;
-    }
-
     let status = target.status().await?.get_status(GetStatusRequest {}).await?.into_inner();
     match global.output {
         Format::Json => output::json(&StatusView::from(&status)),
@@ -53,33 +49,6 @@ pub(super) fn exit_code(status: &GetStatusResponse) -> ExitCode {
 /// The status as `ctl status` shows it, for the end of another command.
 pub(super) fn summary(status: &GetStatusResponse) -> String {
     screen(status, MAX_FINDINGS, false)
-}
-
-/// Without a context, `ctl` advises to create a cluster. That is wrong on a host that is in one.
-async fn check_not_on_a_node(target: &Target) -> Result<(), CommandError> {
-    let Ok(mut agent) = target.agent().await else { return Ok(()) };
-    let Ok(info) = agent.get_info(GetInfoRequest {}).await.map(tonic::Response::into_inner) else {
-        return Ok(());
-    };
-    if info.node_id.is_empty() {
-        return Ok(());
-    }
-
-    let session = if info.session { "is connected to" } else { "has no connection to" };
-    let text = format!(
-        "this host is node {} and {session} its cluster, but ctl has no credentials for the cluster here",
-        printable(&info.node_name)
-    );
-    let error = CommandError::new(Kind::Environment, text)
-        .hint("for the cluster, run this as root on a manager, or add a context:  ctl context create")
-        .hint("for this host:  ctl info");
-    if info.session {
-        return Err(error);
-    }
-
-    Err(error.hint(
-        "if all managers are lost, run this here or on a new host:  ctl cluster init --restore DESTINATION --secret-file FILE",
-    ))
 }
 
 /// Prints what the check at the end of a join has found. The host stays in the cluster either way, but the exit code tells

@@ -22,6 +22,8 @@ pub enum Reason {
     NoAgent,
     /// The connection broke during the call. No server sends this either.
     ConnectionLost,
+    /// This machine has no context. No server sends this either.
+    NoContext,
 }
 
 impl Reason {
