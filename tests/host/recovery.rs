@@ -292,3 +292,36 @@ fn three_managers_come_back_from_each_loss() {
         site.lose(lost);
     }
 }
+
+#[test]
+fn a_host_that_joined_after_the_restored_state_is_added_again_as_it_is() {
+    let mut site = Site::start(1, 1);
+    let [later, spare] = ["later", "spare"].map(|name| {
+        let address = site.new_address();
+        site.rent_server(name, address)
+    });
+    spare.machine.run("mkdir shop && echo 'local all all trust' > shop/hba.conf");
+    let add_later = format!("ctl node add root@{}", later.address);
+    let restore = from_page("ctl cluster init --restore");
+
+    let first = site.servers.remove(0);
+    first.machine.run("ctl backup create");
+    first.machine.run("ctl backup status | grep 'path /root/shop/hba.conf'");
+    let earlier = first.machine.run("ctl backup ls --state-only | awk 'NR == 2 { print $1 }'");
+    first.machine.run(&add_later);
+    let id = first.machine.run("ctl node ls | awk '$2 == \"later\" { print $1 }'");
+
+    // While its own manager runs, no copy of the cluster may take it.
+    spare.machine.try_run(&format!("{restore} --backup {earlier} --rehearse"));
+    let said = programs::said(&spare.machine.try_run(&add_later));
+    assert!(said.contains("another copy of this cluster"), "{said}");
+    spare.machine.run("ctl cluster leave --force");
+
+    drop(first);
+    later.machine.until("roadstead info -o json | grep '\"session\": *false'");
+    let said = programs::said(&spare.machine.try_run(&format!("{restore} --backup {earlier}")));
+    assert!(said.contains("Add those with `ctl node add`"), "{said}");
+
+    assert_eq!(spare.machine.run(&add_later), "later");
+    spare.machine.run(&format!("ctl node ls | grep '{id}.* ready'"));
+}

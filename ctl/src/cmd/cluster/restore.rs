@@ -174,7 +174,7 @@ fn plan_lines(
         lines.push(if replaced.is_some_and(|replaced| replaced.name == *name) {
             format!("  node {name}: this host takes its place")
         } else if is_rehearsal {
-            format!("  node {name}: add a spare host with --replace {name}, or after a minute any host takes its volumes")
+            format!("  node {name}: add a spare host with --replace {name}, or after a minute its volumes go to a host that can run their tasks")
         } else {
             format!("  node {name} does not answer: it keeps all if it comes back; if you replace it:")
         });
@@ -203,6 +203,10 @@ fn plan_lines(
         );
     } else if plan.is_earlier {
         lines.push("This is not the latest state, so stacks deploy no commit and services follow no tag until you say so.".to_owned());
+        lines.push(
+            "It does not know hosts that joined later. Add those with `ctl node add`; they keep their data."
+                .to_owned(),
+        );
     }
     lines
 }

@@ -301,6 +301,10 @@ impl Attempt<'_> {
         };
         let name = label(self.global, self.args, &id).await?;
         self.ready(&id).await?;
+        if name != self.plan.name {
+            output::note(&format!("the cluster knew this host, and took it back as node {name}"));
+        }
+
         let _ = session.input.write_all(b"commit\n").await;
         Ok(Facts::until(session, "done").await.map(|_| name))
     }

@@ -37,6 +37,9 @@ read_options() {
     data=${data:-/var/lib/roadstead/agent}
 }
 
+# Whether the agent has a session with a controller.
+is_connected() { $sudo timeout 10 roadstead info -o json </dev/null 2>/dev/null | grep -q '"session": *true'; }
+
 # Which node of which cluster this host is, as one line of JSON; fails if it has joined none.
 identity() {
     $sudo test -e "$data/identity/node.pem" </dev/null && $sudo cat "$data/identity/cluster.json" </dev/null | tr -d ' \n'

@@ -58,7 +58,9 @@ prepare_join() {
 }
 
 agent_failed() {
-    journalctl --quiet --no-pager --output cat --unit $unit --since "@$begun" --lines 10 >&2
+    # systemd remarks on each keeper, which is meant to outlive the agent.
+    journalctl --quiet --no-pager --output cat --unit $unit --since "@$begun" |
+        grep -v -e 'left-over process' -e 'remains running after unit stopped' -e 'unclean termination' | tail -n 10 >&2
     fail "$*"
 }
 
@@ -72,6 +74,8 @@ start_agent() {
     timeout "$timeout" systemctl restart $unit >/dev/null 2>&1 || agent_failed "the agent did not start"
     SECONDS=0
     while [ -n "$controller" ] && [ "$(node_id)" = "$before" ]; do
+        # A cluster that went on without this node takes it back as it is.
+        [ -z "$before" ] || ! is_connected || break
         systemctl -q is-active $unit && [ $SECONDS -lt "$timeout" ] || agent_failed "the agent did not join the cluster"
         # The input has ended: nobody waits any more.
         ! read -r -t 0 || exit 1

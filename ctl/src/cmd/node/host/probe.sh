@@ -45,7 +45,7 @@ main() {
     say free "$(df -Pk "$place" | { read -r _ && read -r _ _ _ free _ && echo "$free"; })"
     if joined=$(identity); then
         say identity "$joined"
-        ! $sudo timeout 10 roadstead info -o json </dev/null 2>/dev/null | grep -q '"session": *true' || say connected
+        ! is_connected || say connected
     fi
     $sudo ls "$data/volumes/all" 2>/dev/null | head -n 1000 | while read -r volume; do say volume "$volume"; done
 
