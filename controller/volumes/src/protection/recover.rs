@@ -62,7 +62,7 @@ async fn replace_lost_images(context: &Context) {
             Ok(()) => checked = given_up,
             Err(error) => {
                 tracing::warn!(%error, "cannot restore the images of lost hosts yet");
-                wait_for_retry(context, &state).await;
+                wait_for_retry(context, &Conditions::of(&state)).await;
             }
         }
     }
@@ -115,7 +115,11 @@ async fn take_steps(context: &Context) {
 /// with `name`. A store that is out of reach does not keep them from their copies.
 async fn find_later_backups(context: &Context, name: &str) {
     let state = context.store.state();
-    let Some(volume) = state.volume(name).filter(|_| state.protection().recovery.is_some()) else { return };
+    if state.protection().recovery.is_none() {
+        return;
+    }
+
+    let Some(volume) = state.volume(name) else { return };
     let Some((group, copy)) = volumes::best_copy(&state, volume, clock()) else { return };
 
     for member in group.names.iter().filter_map(|name| state.volume(name)) {
@@ -165,6 +169,7 @@ async fn restore_all(context: &Context) {
         return;
     }
 
+    let conditions = Conditions::of(&state);
     let mut failure = images(context, archives).await.err().map(|error| format!("images: {error}"));
     for (name, id) in volumes::waiting(&state) {
         if let Err(error) = volume(context, name, id).await {
@@ -179,7 +184,7 @@ async fn restore_all(context: &Context) {
         record(context, ProtectionChange::RecoveryFailed(failure.clone().unwrap_or_default())).await;
     if let Some(error) = failure.or(recorded.err().map(|error| error.to_string())) {
         tracing::warn!(error, "cannot restore all of the cluster yet");
-        wait_for_retry(context, &state).await;
+        wait_for_retry(context, &conditions).await;
     }
 }
 
@@ -193,13 +198,27 @@ fn secret_hint(state: &State, volume: &str) -> String {
     }
 }
 
-/// A host that joins, or a volume that is given up, is a reason to try again at once.
-async fn wait_for_retry(context: &Context, tried: &State) {
-    let outline = |state: &State| {
-        (state.nodes().filter(|node| node.is_ready()).count(), volumes::waiting(state).count())
-    };
+/// What an attempt depends on. When it changes, the next one begins at once, so a volume that fails holds up no other.
+#[derive(PartialEq, Eq)]
+struct Conditions {
+    ready_nodes: usize,
+    /// The volumes that wait, each with whether it is time to fetch its backup.
+    volumes: Vec<(String, bool)>,
+}
+
+impl Conditions {
+    fn of(state: &State) -> Self {
+        let is_due = |name: &str| matches!(volumes::source(state, name, clock()), Source::Backup(_));
+        Self {
+            ready_nodes: state.nodes().filter(|node| node.is_ready()).count(),
+            volumes: volumes::waiting(state).map(|(name, _)| (name.clone(), is_due(name))).collect(),
+        }
+    }
+}
+
+async fn wait_for_retry(context: &Context, tried: &Conditions) {
     let began = Instant::now();
-    while began.elapsed() < RETRY && outline(&context.store.state()) == outline(tried) {
+    while began.elapsed() < RETRY && Conditions::of(&context.store.state()) == *tried {
         sleep(super::INTERVAL).await;
     }
 }
