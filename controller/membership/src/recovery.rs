@@ -20,7 +20,7 @@ use controller_ca::{Ca, CaError};
 use controller_consensus::{EngineLog, LogError, RaftError, begin, replay};
 use controller_core::command::recovery::RecoveryChange;
 use controller_core::object::recovery::{Mode, RecoveryOptions};
-use controller_core::{Command, NodeId, Refusal, Release, State, apply, recovery};
+use controller_core::{Command, NodeId, Refusal, Release, State, apply, recovery, start_check};
 use proto::v1::controller_entry_client::ControllerEntryClient;
 use proto::v1::{GetPositionRequest, RestorePlan};
 use tokio::time::timeout;
@@ -211,14 +211,19 @@ pub async fn plan(source: &Source, is_rehearsal: bool) -> Result<RestorePlan, Re
     let hosts = if is_rehearsal { OldHosts::default() } else { OldHosts::ask(&source.ca, state).await? };
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
 
+    // A recovery does not bring back the preview of a start check.
+    let is_restored = |stack: &str| start_check::previews(state).all(|preview| preview != stack);
+    let stacks = state.stacks().filter(|stack| is_restored(&stack.name));
+    let services = state.services().filter(|service| service.stack().is_none_or(is_restored));
+
     Ok(RestorePlan {
         cluster_id: source.ca.cluster_id().to_owned(),
         backup: source.id().to_owned(),
         backup_at_ms: source.options.backup_at.0,
         is_earlier: source.options.is_earlier,
         takes_latest: source.options.is_latest,
-        stacks: count(state.stacks().count()),
-        services: count(state.services().count()),
+        stacks: count(stacks.count()),
+        services: count(services.count()),
         nodes: hosts.describe(state, source.options.is_latest),
         running: hosts.running,
         passed_over: source.passed_over().unwrap_or_default(),

@@ -21,6 +21,8 @@ use crate::output::{self, time};
 const POLL: Duration = Duration::from_millis(500);
 /// Once the data is back, services that have not started after so long are left to `ctl status`.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
+/// After so long the user is told what the services wait for, since that may be the user.
+const SILENCE: Duration = Duration::from_secs(30);
 /// Hosts that are alive answer within seconds. After so long the command ends, and says how to replace the others.
 const HOST_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -84,6 +86,7 @@ pub(super) async fn follow(global: &Global, since_ms: u64) -> Result<ExitCode, C
 
     let mut client = Target::from(global).status().await?;
     let began = Instant::now();
+    let mut has_explained = false;
     let status = loop {
         let status = client.get_status(GetStatusRequest {}).await?.into_inner();
         let are_running = status.tasks.is_none_or(|tasks| tasks.healthy >= tasks.total);
@@ -93,6 +96,14 @@ pub(super) async fn follow(global: &Global, since_ms: u64) -> Result<ExitCode, C
             .any(|finding| finding.check == "volume-lost" && finding.severity() != Severity::Info);
         if !is_complete || are_running || needs_user || began.elapsed() > START_TIMEOUT {
             break status;
+        }
+
+        if !has_explained && began.elapsed() > SILENCE {
+            has_explained = true;
+            output::note(&status::summary(&status));
+            output::note(
+                "still waiting for the services; they start without this command too, so Ctrl-C does no harm",
+            );
         }
         sleep(POLL).await;
     };

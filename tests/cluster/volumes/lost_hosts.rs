@@ -1,192 +1,17 @@
-//! Managers and workers lose some of their disks, or are rehearsed on spare hosts. Each server has an address of its own.
+//! Managers and workers lose some of their disks.
 
-use std::collections::BTreeSet;
-use std::ops::Deref;
-use std::path::PathBuf;
-use std::process::Command;
+mod rehearsals;
+mod site;
+
 use std::time::{Duration, Instant};
 
-use itest::ctl::{Ctl, text, words};
-use itest::host::{Host, Lan};
+use itest::ctl::{text, words};
 use itest::programs::Daemon;
-use itest::solo::Solo;
 use itest::{programs, stand_ins, wait};
 use serde_json::Value;
 
+use self::site::{age_of_copy, wait_until_saved, with_site};
 use super::TIMEOUT;
-
-/// A host with an agent. It dereferences to `ctl` with the context that a manager has.
-struct Server<'h> {
-    agent: Solo<'h>,
-    client: Ctl<'h>,
-}
-
-impl<'h> Deref for Server<'h> {
-    type Target = Ctl<'h>;
-
-    fn deref(&self) -> &Ctl<'h> {
-        &self.client
-    }
-}
-
-impl Server<'_> {
-    fn add_row(&self, row: &str) {
-        self.ctl(&[
-            "exec",
-            "shop_db.1",
-            "sh",
-            "-c",
-            &format!("echo {row} | tee -a /cache/rows >>/data/rows"),
-        ]);
-    }
-
-    #[track_caller]
-    fn expect_rows(&self, expected: &str) {
-        wait::until("the database has its rows", TIMEOUT, || {
-            let rows = programs::outcome(&mut self.command(&words("exec shop_db.1 cat /data/rows")))?;
-            if rows.split_whitespace().eq(expected.split(' ')) { Ok(()) } else { Err(rows) }
-        });
-    }
-
-    fn findings(&self, check: &str) -> Result<Vec<Value>, String> {
-        let status = self.try_json(&["status"])?;
-        let all = status["findings"].as_array().into_iter().flatten();
-        Ok(all.filter(|finding| finding["check"] == check).cloned().collect())
-    }
-
-    #[track_caller]
-    fn wait_for_finding(&self, check: &str) -> Value {
-        wait::until(&format!("the status reports {check}"), TIMEOUT, || {
-            self.findings(check)?.pop().ok_or_else(String::new)
-        })
-    }
-
-    /// The ID of the latest backup of the state.
-    fn latest_state(&self) -> String {
-        let name = text(&self.json(&words("backup ls --state-only"))[0], "name");
-        name.rsplit('@').next().expect("it has an ID").to_owned()
-    }
-
-    fn containers(&self) -> String {
-        self.agent.run("container ls --quiet")
-    }
-
-    fn join(&self, manager: &Server<'_>, flags: &str) {
-        let token = manager.run("cluster token");
-        self.agent.run(&format!("cluster join {flags}--token {} {}", token.trim(), manager.host.address()));
-    }
-}
-
-struct Site<'h> {
-    lan: &'h Lan,
-    hosts: std::slice::Iter<'h, Host>,
-    root: PathBuf,
-    image: String,
-}
-
-impl<'h> Site<'h> {
-    fn new_server(&mut self, name: &str) -> Server<'h> {
-        let host = self.hosts.next().expect("there are enough hosts");
-        let agent = Solo::start_with(host, &self.root.join(host.address()), &["--name", name]);
-        Server { client: Ctl::new(host, agent.root()), agent }
-    }
-
-    /// The manager `one` and the worker `two`. The database is on one of them, and has the row `monday` in its backup.
-    fn start_cluster(&mut self, holder: &str) -> [Server<'h>; 2] {
-        let [one, two] = ["one", "two"].map(|name| self.new_server(name));
-        one.agent.run("cluster init");
-        two.join(&one, "");
-        one.run(&format!("node update --label-add disk=ssd {holder}"));
-
-        let archive = self.write("busybox.tar.gz", stand_ins::busybox());
-        one.run(&format!("image import --node one {archive} busybox"));
-        self.image = one.run("image distribute --node one busybox").trim().to_owned();
-        self.deploy(&one, 1);
-        one.add_row("monday");
-
-        self.write("keys", "RESTIC_PASSWORD=open-sesame");
-        one.run(&format!("backup enable {}", self.destination()));
-        one.run("backup create");
-        [one, two]
-    }
-
-    fn write(&self, name: &str, content: impl AsRef<[u8]>) -> String {
-        std::fs::write(self.root.join(name), content).expect("/tmp is writable");
-        self.root.join(name).display().to_string()
-    }
-
-    fn deploy(&self, manager: &Server<'_>, release: u8) {
-        let file = format!(
-            "services:
-  db:
-    {{image: {}, command: sleep 9999, init: true, restart: always, environment: [RELEASE={release}], volumes: ['data:/data', 'cache:/cache'],
-     deploy: {{placement: {{constraints: [node.labels.disk==ssd]}}}}}}
-volumes: {{data: , cache: {{x-backup: false}}}}",
-            self.image
-        );
-        manager.run(&format!("deploy --yes -p shop -f {}", self.write("compose.yaml", file)));
-    }
-
-    /// The stack `pay`, whose volume is on `one` and has a backup, and gets a copy on `two` so often.
-    fn deploy_volume_with_copy(&self, manager: &Server<'_>, every: &str) {
-        let stack = format!(
-            "services: {{db: {{image: {}, command: sleep 9999, init: true, volumes: ['data:/data']}}}}
-volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every: {every}}}}}}}",
-            self.image
-        );
-        manager.run("node pause two");
-        manager.run(&format!("deploy --yes -p pay -f {}", self.write("pay.yaml", stack)));
-        manager.run("node activate two");
-        manager.run("backup create");
-    }
-
-    fn destination(&self) -> String {
-        format!("{0}/store --secret-file {0}/keys", self.root.display())
-    }
-
-    /// The exit code of `ctl cluster init --restore`, and what it has printed.
-    fn restore(&self, server: &Server<'_>, flags: &str) -> (i32, String) {
-        let output =
-            server.agent.try_ctl(&words(&format!("cluster init {flags}--restore {}", self.destination())));
-        (output.status.code().expect("it exits"), programs::said(&output))
-    }
-
-    /// Nobody hears how the manager ends, so `successor` has to wait until the worker has noticed.
-    fn lose(&self, manager: Server<'_>, successor: &Server<'_>) {
-        self.lan.plug(manager.host, false);
-        drop(manager);
-        successor.agent.wait_for_success(&format!("cluster init --dry-run --restore {}", self.destination()));
-    }
-
-    /// All files of the backups.
-    fn stored(&self) -> BTreeSet<String> {
-        let found = programs::succeed(
-            Command::new("find").arg(self.root.join("store")).args(words("-type f ! -path */locks/*")),
-        );
-        found.lines().map(str::to_owned).collect()
-    }
-}
-
-fn with_site(test: impl FnOnce(&mut Site<'_>)) {
-    let lan = Lan::new();
-    let dir = crate::scratch();
-    let hosts = lan.hosts(4);
-    test(&mut Site { lan: &lan, hosts: hosts.iter(), root: dir.path().to_owned(), image: String::new() });
-}
-
-/// In milliseconds, of the volume `pay_data`.
-fn age_of_copy(manager: &Server<'_>) -> Result<u64, String> {
-    let rows = manager.try_json(&words("volume ls --cluster"))?;
-    let row = rows.as_array().into_iter().flatten().find(|row| row["name"] == "pay_data");
-    row.and_then(|row| row["cluster"]["copies"][0]["age_ms"].as_u64()).ok_or_else(|| rows.to_string())
-}
-
-fn wait_until_saved(manager: &Server<'_>) {
-    wait::until("the state is saved", TIMEOUT, || {
-        let outdated = manager.try_json(&["backup", "status"])?["outdated"].take();
-        if outdated == Value::Array(Vec::new()) { Ok(()) } else { Err(outdated.to_string()) }
-    });
-}
 
 #[test]
 fn a_worker_keeps_its_task_and_its_newer_data_when_the_manager_is_restored_at_another_address() {
@@ -306,124 +131,6 @@ fn a_host_that_was_replaced_comes_back_with_its_data_and_the_user_chooses() {
             one.ctl(&words(summary.split('`').nth(1).expect("it names a command"))[1..]);
         }
         one.wait_for_success("status");
-    });
-}
-
-#[test]
-fn a_rehearsal_writes_nothing_outside_and_a_copy_that_takes_over_keeps_its_backups_apart() {
-    with_site(|site| {
-        let [one, two] = site.start_cluster("two");
-        // It counts who calls: the heartbeat of alerts, and a job.
-        let monitor = one.host.listen("0.0.0.0:8000");
-        let address = one.host.address();
-        one.run(&format!(
-            "alert receiver add pulse --type heartbeat --url http://{address}:8000/ --interval 10s"
-        ));
-        let job = format!(
-            "services: {{report: {{image: {}, command: timeout 1 wget http://{address}:8000/, x-schedule: '* * * * *'}}}}",
-            site.image
-        );
-        one.run(&format!("deploy --yes -p reports -f {}", site.write("job.yaml", job)));
-        one.run(&format!("backup enable {} --every 1m", site.destination()));
-        one.run("backup create");
-        wait_until_saved(&one);
-        let running = two.containers();
-
-        let spare = site.new_server("spare");
-        let (code, said) = site.restore(&spare, "--rehearse --replace two ");
-        // If the state was saved during a run of the job, the status warns that this run cannot start.
-        assert!(code == 0 || said.contains("is a job, and does not run in a rehearsal"), "{code}: {said}");
-        // From here on, whatever is written is the copy's.
-        one.run("backup disable");
-        let stored = site.stored();
-
-        spare.expect_rows("monday");
-        spare.add_row("rehearsal");
-        spare.refused(&["backup", "create"]);
-        std::thread::sleep(Duration::from_secs(70));
-        assert_eq!(site.stored(), stored);
-        monitor.set_nonblocking(true).expect("it is a socket");
-        let callers: BTreeSet<String> =
-            std::iter::from_fn(|| monitor.accept().ok()).map(|(_, from)| from.ip().to_string()).collect();
-        assert!(!callers.is_empty() && !callers.contains(spare.host.address()), "{callers:?}");
-        assert!(two.containers().contains(running.lines().last().expect("the database runs")));
-
-        one.add_row("tuesday");
-        one.run(&format!("backup enable {} --every 1m --keep 1", site.destination()));
-        one.wait_for_success("backup create");
-        site.lan.plug(spare.host, false);
-        let (_, said) = spare.refused(&words("cluster take-over"));
-        assert!(said.contains("which this copy lacks"), "{said}");
-        site.lan.plug(spare.host, true);
-        spare.run("cluster take-over --force");
-        assert!(text(&spare.wait_for_finding("recovery"), "summary").contains("the old cluster still runs"));
-        for manager in [&one, &spare] {
-            manager.wait_for_success("backup create");
-        }
-        for (manager, rows) in [(&one, "monday tuesday"), (&spare, "monday rehearsal")] {
-            manager.wait_for_finding("other-cluster");
-            manager.wait_for_success("backup restore --yes --stack shop");
-            manager.expect_rows(rows);
-        }
-    });
-}
-
-#[test]
-fn what_a_rehearsal_has_left_on_a_host_never_counts_as_the_real_data() {
-    with_site(|site| {
-        let [one, _two] = site.start_cluster("two");
-        one.add_row("tuesday");
-        let spare = site.new_server("spare");
-        let rehearse = || {
-            let (code, said) = site.restore(&spare, "--rehearse --replace two ");
-            assert_eq!(code, 0, "{said}");
-            spare.expect_rows("monday");
-            spare.add_row("rehearsal");
-            let (_, said) = spare.refused(&words("cluster take-over"));
-            assert!(said.contains("of the old cluster is alive"), "{said}");
-            spare.agent.run("cluster leave --force");
-        };
-        rehearse();
-        rehearse();
-
-        site.lose(one, &spare);
-        let (code, said) = site.restore(&spare, "");
-        assert_eq!(code, 0, "{said}");
-        spare.expect_rows("monday tuesday");
-        assert_eq!(spare.run("exec shop_db.1 cat /cache/rows"), "monday\ntuesday\n");
-        spare.wait_for_success("volume inspect --node one shop_data.rehearsal-2");
-    });
-}
-
-#[test]
-fn the_host_of_an_abandoned_copy_brings_none_of_its_data_into_the_real_cluster() {
-    with_site(|site| {
-        let [one, two] = site.start_cluster("one");
-        let spare = site.new_server("spare");
-        site.restore(&spare, "--rehearse --replace one ");
-        spare.expect_rows("monday");
-        spare.add_row("copy");
-        one.add_row("tuesday");
-        one.run("backup create");
-
-        let (_, said) = spare.refused(&words("cluster take-over"));
-        assert!(said.contains("of the old cluster is alive"), "{said}");
-        spare.run("cluster take-over --force");
-        spare.run("backup create");
-        spare.agent.run("cluster leave --force");
-
-        let database = one.containers();
-        site.lan.plug(two.host, false);
-        drop(two);
-        one.wait_for_finding("node-down");
-        spare.join(&one, "--replace two ");
-
-        wait::until("the copy's volume is set aside", TIMEOUT, || {
-            let volumes = spare.agent.run("volume ls");
-            if volumes.contains("shop_data.kept-") { Ok(()) } else { Err(volumes) }
-        });
-        one.expect_rows("monday tuesday");
-        assert_eq!(one.containers(), database);
     });
 }
 
@@ -599,5 +306,53 @@ fn an_old_manager_that_returns_and_its_successor_name_each_other_until_it_has_le
         one.join(&spare, "");
         spare.wait_for_success("status");
         assert_ne!(two.containers(), "");
+    });
+}
+
+#[test]
+fn a_stack_with_a_loaded_image_can_be_deployed_from_the_host_of_a_recovery() {
+    with_site(|site| {
+        let [one, two] = site.start_cluster("two");
+        let (_, said) = two.agent.refused(&words("node ls"));
+        assert!(said.contains("this host is node two") && !said.contains("cluster init"), "{said}");
+
+        let archive = site.write("tools.tar.gz", stand_ins::busybox());
+        one.agent.run(&format!("image import {archive} localhost/tools:1"));
+        let file = "services: {box: {image: 'localhost/tools:1', command: sleep 9999, init: true}}";
+        let deploy = format!("deploy --yes -p tools -f {}", site.write("tools.yaml", file));
+        one.run(&deploy);
+        one.run("backup create");
+
+        let spare = site.new_server("spare");
+        site.lose(one, &spare);
+        let (code, said) = site.restore(&spare, "");
+        assert_eq!(code, 0, "{said}");
+
+        site.write("tools.yaml", file.replace("9999", "8888"));
+        let said = programs::said(&spare.try_ctl(&words(&deploy)));
+        assert!(said.contains("gets the one that was deployed under that name"), "{said}");
+        spare.wait_for_success("exec tools_box.1 grep -q 8888 /proc/1/cmdline");
+    });
+}
+
+#[test]
+fn a_stack_returns_as_a_whole_to_a_backup_from_after_the_restored_state() {
+    with_site(|site| {
+        let [one, _two] = site.start_cluster("one");
+        let earlier = one.latest_state();
+        one.add_row("tuesday");
+        one.run("backup create");
+        let later = text(&one.json(&words("backup ls --volume shop_data"))[0], "id");
+
+        let spare = site.new_server("spare");
+        site.lose(one, &spare);
+        let elsewhere = site.destination().replace("/store", "/store/below");
+        let (_, said) = spare.agent.refused(&words(&format!("cluster init --restore {elsewhere}")));
+        assert!(said.contains("the one that `ctl backup enable` was given"), "{said}");
+
+        site.restore(&spare, &format!("--backup {earlier} "));
+        spare.expect_rows("monday");
+        spare.run(&format!("backup restore --yes --stack shop {later}"));
+        spare.expect_rows("monday tuesday");
     });
 }

@@ -63,12 +63,14 @@ pub fn is_former(state: &State, id: &NodeId) -> bool {
 #[must_use]
 pub fn joined_after_backup(state: &State, id: &NodeId, certified_at: Timestamp) -> bool {
     let Some(full) = super::full(state) else { return false };
-    // Certificates have whole seconds.
-    let since = full.options.backup_at.minus(Duration::from_secs(1));
+    // Certificates have whole seconds. The first node of the recovery may get its own in the second in which that began.
+    let [since, until] =
+        [full.options.backup_at, full.began_at].map(|time| time.minus(Duration::from_secs(1)));
 
     state.node(id).is_none()
+        && !is_former(state, id)
         && !full.known_nodes.contains(id)
-        && (since..full.began_at).contains(&certified_at)
+        && (since..until).contains(&certified_at)
 }
 
 /// Whether a disk has the data that a volume went on without.

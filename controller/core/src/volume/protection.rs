@@ -109,7 +109,8 @@ pub fn unprotected(state: &State, stack: Option<&str>) -> BTreeSet<String> {
         .collect()
 }
 
-/// What no backup of the cluster has either: the nodes' own volumes of other services, and images that were put on nodes by hand.
+/// What no backup of the cluster has either: the nodes' own volumes of other services, paths of nodes that services only read,
+/// and images that were put on nodes by hand.
 #[must_use]
 pub fn beyond_stacks(state: &State) -> BTreeSet<String> {
     let mut titles = BTreeSet::new();
@@ -118,6 +119,11 @@ pub fn beyond_stacks(state: &State) -> BTreeSet<String> {
         if service.template.digest.is_none() && crate::spec::registry(&spec.container.image) == "localhost" {
             titles.insert(format!("image {}", spec.container.image));
         }
+
+        let read =
+            volume::group::all_sources(spec).filter(|source| source.pins() && !source.can_be_claimed());
+        titles.extend(read.map(|source| format!("path {} (read by service {})", source.name, spec.name)));
+
         if state.stack_of(&spec.container).is_none() || spec.mode.is_global() {
             let written =
                 volume::group::all_sources(spec).filter(|source| source.pins() && source.mount.writes_data());

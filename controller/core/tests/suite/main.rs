@@ -27,6 +27,7 @@ mod people;
 mod plans;
 mod promotion;
 mod properties;
+mod recovery;
 mod refusals;
 mod registry;
 mod resume;

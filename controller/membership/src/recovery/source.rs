@@ -24,6 +24,8 @@ const MAX_LISTED: usize = 30;
 const COPY_PRESENCE_MS: u64 = 7 * 24 * 3600 * 1000;
 const OLD_PASSWORD_HINT: &str = "If the password has changed since, give the one of that time with --old-password-file, or to \
                                  `controller restore` with --passphrase-file";
+const LISTING_HINT: &str = "The destination must be the one that `ctl backup enable` was given, with its whole path, and the secret \
+                            file must have its latest password and keys";
 /// For a folder, which may be a network share that hangs.
 const FOLDER_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -203,7 +205,7 @@ impl Source {
         let location = format!("{}/{STATE_REPOSITORY}", destination.trim_end_matches('/'));
         let repository =
             Repository { location, keys: Keys { password: keys.derived_password(), ..keys.clone() } };
-        let all = repository.list().map_err(RecoveryError::Source)?;
+        let all = repository.list().map_err(|why| RecoveryError::Source(format!("{why}. {LISTING_HINT}")))?;
         let (chosen, options) = choose(&all, id).map_err(failed)?;
         let chosen = chosen.clone();
         let file = repository.read(&chosen.short_id, Stdio::piped()).map_err(RecoveryError::Source)?;
