@@ -44,12 +44,17 @@ impl ClusterVolumes {
         }
     }
 
-    /// Takes the cluster's IDs off the data of a cloned disk, so that it never counts as the original's. Copies keep theirs,
-    /// which hides them: a copy may be incomplete.
+    /// Takes the cluster's IDs off the data of a cloned disk, so that it never counts as the original's. The refused host
+    /// may be the original, with the newer data, so its volumes become `NAME.kept-...`, which `ctl status` names. Copies keep
+    /// their IDs, which hides them: a copy may be incomplete.
     pub async fn disown_all(&self) -> Result<(), VolumeError> {
         for stored in self.store().marked() {
-            if stored.mark.is_some_and(|mark| mark.role != Role::Copy) {
-                self.store().set_mark(&stored.config.name, None).await?;
+            let Some(mark) = stored.mark.filter(|mark| mark.role != Role::Copy) else { continue };
+            let name = &stored.config.name;
+
+            // A volume that a container has cannot be renamed.
+            if mark.id == 0 || self.store().set_aside(name, mark).await.is_err() {
+                self.store().set_mark(name, None).await?;
             }
         }
         Ok(())

@@ -22,6 +22,7 @@ mod holder;
 mod inventory;
 mod lineage;
 mod mount_points;
+mod newer_copy;
 mod old_disk;
 mod pull;
 mod repository;

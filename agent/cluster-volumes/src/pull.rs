@@ -22,7 +22,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
 use tonic::{Code, Response};
 
-use super::{ClusterVolumes, Fault, old_disk, snapshot_name};
+use super::{ClusterVolumes, Fault, newer_copy, snapshot_name};
 
 /// Begins the name of a file that holds a part of a snapshot's stream. The snapshot, `+` and its parent follow.
 const SPOOL: &str = "spool-";
@@ -291,7 +291,7 @@ impl ClusterVolumes {
         if let Some(stored) = self.store().stored(&claim.name).filter(|stored| stored.is_image) {
             self.store().mount_image(&claim.name).await?;
             wanted.snapshots = stored.image.snapshots().await?;
-            wanted.latest = old_disk::latest_of_copy(&stored, &wanted.snapshots, claim.epoch);
+            wanted.latest = newer_copy::latest_of_copy(&stored, &wanted.snapshots, claim.epoch);
             let mut begun =
                 spools(&stored.dir).filter_map(|(name, _)| Some(name.split_once('+')?.0.to_owned()));
             // A crash may have left the file of one that is complete.

@@ -19,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::{Request, Response, Status};
 
-use super::{Assigned, ClusterVolumes, Fault, POLL, old_disk, room, snapshot_name};
+use super::{Assigned, ClusterVolumes, Fault, POLL, newer_copy, room, snapshot_name};
 
 /// The most bytes in one message.
 pub(crate) const PIECE: usize = 256 << 10;
@@ -209,7 +209,7 @@ impl ClusterVolumes {
         for offer in images {
             let all = offer.stored.image.snapshots().await?;
             let volume = &mut opened[offer.index];
-            volume.is_behind_caller = old_disk::is_behind_copy(&all, &offer.wanted.latest);
+            volume.is_behind_caller = newer_copy::is_behind_copy(&all, &offer.wanted.latest);
             volume.parent =
                 all.iter().rfind(|name| offer.wanted.snapshots.contains(name)).cloned().unwrap_or_default();
             volume.is_resumed = all.contains(&offer.wanted.partial);

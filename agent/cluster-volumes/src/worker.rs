@@ -93,6 +93,8 @@ impl ClusterVolumes {
     }
 
     async fn take_steps(&self, assigned: &VolumeAssignment) -> Result<(), Fault> {
+        self.keep_copy_of_lost_volume(assigned).await?;
+
         let name = &assigned.name;
         let next = || rules::step(on_disk(self.store().stored(name).as_ref()), assigned);
         if next() == Step::Done {

@@ -135,6 +135,12 @@ fn assignment(state: &State, volume: &Volume, node: &NodeId) -> Option<v1::Volum
         size_bytes: volume.options.size.unwrap_or_default(),
         is_plain: !volume.is_cluster_wide(),
         trash_before_epoch: volume.trash_before_epoch,
+        refill: state.protection().replacements.refills.get(&volume.name).map(|refill| v1::AssignedRefill {
+            volume_id: refill.volume_id,
+            epoch: refill.epoch,
+            data_of_ms: refill.data_of.unwrap_or_default().0,
+            at_ms: refill.at.0,
+        }),
         group,
         r#move: moving.map(|moving| v1::AssignedMove {
             attempt: moving.attempt,

@@ -68,6 +68,19 @@ pub(super) fn volume_lines(node: &LostNode, now_ms: u64) -> Vec<String> {
     node.volumes.iter().map(line).collect()
 }
 
+/// Names the copies that a recovery cannot take, although they may be newer than what it takes.
+pub(super) fn absent_copies(node: &LostNode) -> Vec<String> {
+    let mut lines = Vec::new();
+    for volume in node.volumes.iter().filter(|volume| !volume.absent_copy_node.is_empty()) {
+        lines.push(printable(&format!(
+            "node {} may have a newer copy of volume {}. To lose least, start that node first. If it returns later, \
+             the copy is kept, and `ctl status` offers it",
+            volume.absent_copy_node, volume.name
+        )));
+    }
+    lines
+}
+
 fn refill_line(volume: &RefilledVolume, now_ms: u64) -> String {
     match volume.data_of_ms {
         0 => format!("volume {} starts empty", volume.name),

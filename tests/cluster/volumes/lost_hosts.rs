@@ -3,6 +3,7 @@
 mod rehearsals;
 mod site;
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use itest::ctl::{text, words};
@@ -354,5 +355,71 @@ fn a_stack_returns_as_a_whole_to_a_backup_from_after_the_restored_state() {
         spare.expect_rows("monday");
         spare.run(&format!("backup restore --yes --stack shop {later}"));
         spare.expect_rows("monday tuesday");
+    });
+}
+
+#[test]
+fn a_copy_that_was_away_while_its_volume_got_an_older_backup_is_kept_and_offered() {
+    with_site(|site| {
+        let [one, two] = site.start_cluster("one");
+        let three = site.new_server("three");
+        one.run("node pause one");
+        site.deploy_pay(&one, "1s");
+        one.run("backup create");
+        three.join(&one, "");
+
+        one.run("exec pay_db.1 touch /data/after-the-backup");
+        let written = Instant::now();
+        wait::until("the copy has it", TIMEOUT, || {
+            let since_write = written.elapsed();
+            let age = Duration::from_millis(age_of_copy(&one)?);
+            if age < since_write { Ok(()) } else { Err(format!("{age:?}")) }
+        });
+
+        site.lan.plug(three.host, false);
+        site.lan.plug(two.host, false);
+        drop(two);
+        one.wait_for_output("status", "nodes 1/3");
+        let spare = site.new_server("spare");
+        spare.join(&one, "--replace two ");
+        one.wait_for_success("exec pay_db.1 test ! -e /data/after-the-backup");
+
+        site.lan.plug(three.host, true);
+        let take_copy = text(&one.wait_for_finding("two-histories"), "command");
+        one.ctl(&words(&take_copy)[1..]);
+        one.wait_for_success("exec pay_db.1 test -e /data/after-the-backup");
+    });
+}
+
+#[test]
+fn the_newer_data_of_a_host_that_is_refused_as_a_clone_of_its_own_snapshot_is_offered() {
+    with_site(|site| {
+        let [one, mut two] = site.start_cluster("two");
+        let snapshot = site.root.join("snapshot");
+        two.agent.stop();
+        std::fs::create_dir_all(snapshot.join("data")).expect("/tmp is writable");
+        programs::succeed(
+            Command::new("cp").arg("-a").arg(two.agent.root().join("data/agent")).arg(snapshot.join("data")),
+        );
+        two.agent.start_again();
+        one.expect_rows("monday");
+        one.add_row("tuesday");
+
+        two.agent.stop();
+        let _put_back = site.server_in(&snapshot, "two");
+        one.expect_rows("monday");
+        two.agent.start_again();
+        assert!(text(&one.wait_for_finding("node-clone"), "summary").contains("If it is the original"));
+
+        two.agent.run("cluster leave");
+        two.join(&one, "");
+        let finding = wait::until("the database has two histories", TIMEOUT, || {
+            let found = one.findings("two-histories")?;
+            found.into_iter().find(|it| it["object"] == "shop_data").ok_or_else(String::new)
+        });
+        for command in text(&finding, "command").split(" && ") {
+            programs::succeed(one.command(&words(command)[1..]).current_dir(&site.root));
+        }
+        one.expect_rows("monday tuesday");
     });
 }

@@ -94,7 +94,8 @@ fn check_clones(report: &mut Report<'_>) {
         report.add(Finding {
             summary: format!(
                 "the host at {clones} has a copy of the disk of node {name}, which is at {}: the copy is refused, and runs \
-                 no tasks. Switch it off, or take it out of the cluster",
+                 no tasks. Switch it off, or take it out of the cluster. If it is the original, it may have newer data: \
+                 add it again afterwards, and the status offers that",
                 node.description.address
             ),
             command: format!("ctl cluster leave   # on {clones}"),

@@ -26,6 +26,7 @@ fn a_path_of_a_node_is_left_out_of_backups_also_if_it_is_only_read() {
 #[test]
 fn a_node_that_joined_in_the_first_second_of_a_recovery_is_not_from_before_it() {
     let mut cluster = Cluster::new(1);
+    cluster.run(Duration::from_secs(60));
     let backup_at = cluster.now;
     cluster.run(Duration::from_secs(60));
     cluster.recover(RecoveryChange::Begin(Some(RecoveryOptions { backup_at, ..RecoveryOptions::default() })));

@@ -9,7 +9,7 @@ use controller_ca::tls::{self, OwnCertificate};
 use controller_ca::{Ca, Role};
 use controller_core::lost_hosts::volumes;
 use controller_core::volume::protection::checks;
-use controller_core::{NodeId, State, Volume, start_check};
+use controller_core::{Node, NodeId, State, Volume, recovery, start_check};
 use futures::{StreamExt as _, stream};
 use proto::v1::controller_entry_client::ControllerEntryClient;
 use proto::v1::lost_volume::Source;
@@ -138,11 +138,29 @@ fn lost_volume(state: &State, volume: &Volume, may_take_copy: impl Fn(&NodeId) -
         (Source::Nothing, 0)
     };
 
+    let absent = copies_newer_than(state, volume, data_of_ms)
+        .find(|node| !node.is_ready() || !may_take_copy(&node.id));
+
     v1::LostVolume {
+        absent_copy_node: absent.map(|node| node.name.clone()).unwrap_or_default(),
         name: volume.name.clone(),
         source: source.into(),
         data_of_ms,
         may_have_copy: source != Source::Copy && volumes::has_unreported_copy(state, volume),
         is_backup_damaged: checks::is_damaged(state, volume),
     }
+}
+
+/// The nodes whose copies may be newer. Restored controllers do not know the time of a copy until its node reports it.
+fn copies_newer_than<'a>(
+    state: &'a State,
+    volume: &'a Volume,
+    time_ms: u64,
+) -> impl Iterator<Item = &'a Node> {
+    let copies = volume.copies.iter().filter(move |(_, copy)| {
+        copy.is_wanted
+            && !recovery::is_rehearsal(state)
+            && (copy.snapshot.is_empty() || copy.as_of.0 > time_ms)
+    });
+    copies.filter_map(|(id, _)| state.node(id).map(AsRef::as_ref))
 }

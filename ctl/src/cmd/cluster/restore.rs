@@ -179,6 +179,9 @@ fn plan_lines(
             format!("  node {name} does not answer: it keeps all if it comes back; if you replace it:")
         });
         lines.extend(recovery::volume_lines(node, now_ms).iter().map(|line| format!("    {line}")));
+        if !is_rehearsal && plan.takes_latest {
+            lines.extend(recovery::absent_copies(node).iter().map(|line| format!("    {line}")));
+        }
     }
 
     if plan.takes_latest && plan.nodes.iter().any(|node| !node.answers && !node.volumes.is_empty()) {

@@ -98,6 +98,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     // The host still has the node's identity, so it was not lost.
     replacement.take_if(|_| plan.node.is_some());
     plan.steps.extend(replacement.iter().flat_map(Replacement::steps));
+    output::warnings(&replacement.as_ref().map(Replacement::warnings).unwrap_or_default());
 
     if args.dry_run {
         plan.steps.iter().for_each(|step| output::line(&format!("would {step}")));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use itest::ctl::{Ctl, text, words};
@@ -84,8 +84,14 @@ pub(super) struct Site<'h> {
 
 impl<'h> Site<'h> {
     pub(super) fn new_server(&mut self, name: &str) -> Server<'h> {
+        let next = self.hosts.as_slice().first().expect("there are enough hosts");
+        self.server_in(&self.root.join(next.address()), name)
+    }
+
+    /// A new server whose disk is this folder.
+    pub(super) fn server_in(&mut self, disk: &Path, name: &str) -> Server<'h> {
         let host = self.hosts.next().expect("there are enough hosts");
-        let agent = Solo::start_with(host, &self.root.join(host.address()), &["--name", name]);
+        let agent = Solo::start_with(host, disk, &["--name", name]);
         Server { client: Ctl::new(host, agent.root()), agent }
     }
 
@@ -127,15 +133,19 @@ volumes: {{data: , cache: {{x-backup: false}}}}",
 
     /// The stack `pay`, whose volume is on `one` and has a backup, and gets a copy on `two` so often.
     pub(super) fn deploy_volume_with_copy(&self, manager: &Server<'_>, every: &str) {
+        manager.run("node pause two");
+        self.deploy_pay(manager, every);
+        manager.run("node activate two");
+        manager.run("backup create");
+    }
+
+    pub(super) fn deploy_pay(&self, manager: &Server<'_>, every: &str) {
         let stack = format!(
             "services: {{db: {{image: {}, command: sleep 9999, init: true, volumes: ['data:/data']}}}}
 volumes: {{data: {{driver: cluster, driver_opts: {{size: 256m, copies: 1, every: {every}}}}}}}",
             self.image
         );
-        manager.run("node pause two");
         manager.run(&format!("deploy --yes -p pay -f {}", self.write("pay.yaml", stack)));
-        manager.run("node activate two");
-        manager.run("backup create");
     }
 
     pub(super) fn destination(&self) -> String {

@@ -22,7 +22,7 @@ pub(crate) fn check(report: &mut Report<'_>) {
             }
             report.add(Finding {
                 severity: Severity::Info,
-                summary: format!("volume {name} on node {node} has writes that its successor lacks; take what you need, then remove it"),
+                summary: format!("volume {name} on node {node} may have writes that its successor lacks; take what you need, then remove it"),
                 command: format!("ctl volume export --node {node} {name} {name}.tar"),
                 ..warning("failover", "volume", name)
             });
@@ -84,7 +84,7 @@ fn two_histories(state: &State, node: &str, kept: &str) -> Option<Finding> {
     let refill = state.protection.replacements.refills.get(name);
     let cause = if epoch_if_of(volume.id) == Some(volume.epoch) && volume.node_name != node {
         format!(
-            "node {} lacks writes that node {node} has, as when a server is put back from a snapshot",
+            "node {} may lack writes that node {node} has, as when a server is put back from a snapshot or cloned",
             volume.node_name
         )
     } else if refill.is_some_and(|it| epoch_if_of(it.volume_id).is_some_and(|epoch| epoch >= it.epoch)) {
@@ -105,7 +105,7 @@ fn two_histories(state: &State, node: &str, kept: &str) -> Option<Finding> {
     Some(Finding {
         summary: format!(
             "volume {name} has two histories: {cause}. Keep the one in use with `ctl volume rm --node {node} {kept}`, or go \
-             back to that of node {node}"
+             back to that of node {node}, which moves the one in use and its new writes to the trash"
         ),
         command,
         ..warning("two-histories", "volume", name)

@@ -38,6 +38,11 @@ impl Replacement {
         &self.node.name
     }
 
+    /// Why it may be better to wait.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        recovery::absent_copies(&self.node)
+    }
+
     /// What will happen, in words.
     pub(super) fn steps(&self) -> Vec<String> {
         let role = if self.node.is_manager { ", and make it a manager" } else { "" };
