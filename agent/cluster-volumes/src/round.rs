@@ -46,6 +46,8 @@ const SYNCED: &str = "synced";
 pub(crate) struct Puller {
     /// For which volume, epoch and copy number.
     of: (u64, u64, u64),
+    /// The disk was compared with what the controllers know of it.
+    is_compared: bool,
     client: Option<Client>,
     mirrors: BTreeMap<String, Mirror>,
     /// The last round of a copy began then.
@@ -92,6 +94,11 @@ impl ClusterVolumes {
             *puller = Puller { of, ..Puller::default() };
         }
         let turn = async {
+            if !puller.is_compared {
+                self.withdraw_missing_snapshots(&group).await?;
+                puller.is_compared = true;
+            }
+
             match &assigned.r#move {
                 _ if !assigned.is_holder_ready => self.tell_age(&group).await.map(|()| None),
                 None => self.update_copy(&group, puller).await,
@@ -147,6 +154,22 @@ impl ClusterVolumes {
             *puller = Puller::default();
         }
         Duration::from_millis(first.copy_interval_ms).clamp(RETRY, FAILED_RETRY)
+    }
+
+    /// A disk that was put back from a snapshot lacks what this node has reported since. No failover may count on that.
+    async fn withdraw_missing_snapshots(&self, group: &[Assigned]) -> Result<(), Fault> {
+        for member in group.iter().filter(|member| !member.snapshot.is_empty()) {
+            let mut snapshots = Vec::new();
+            if let Some(stored) = self.store().stored(&member.name).filter(|stored| stored.is_image) {
+                self.store().mount_image(&member.name).await?;
+                snapshots = stored.image.snapshots().await?;
+            }
+
+            if !snapshots.contains(&member.snapshot) {
+                self.report(vec![report(member, Kind::Copied)]).await;
+            }
+        }
+        Ok(())
     }
 
     /// An unchanged volume is not reported, so only this node knows how little a failover would lose.

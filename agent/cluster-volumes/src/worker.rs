@@ -153,6 +153,7 @@ impl ClusterVolumes {
         match step {
             Step::Promote => {
                 if stored.is_image {
+                    check_has_snapshot(&stored, &assigned.snapshot).await?;
                     store.promote_snapshot(&stored, &assigned.snapshot, permit).await?;
                 }
                 let needs_lease = assigned.lease_ms != 0;
@@ -246,6 +247,17 @@ impl ClusterVolumes {
         );
         Ok(())
     }
+}
+
+async fn check_has_snapshot(copy: &Stored, snapshot: &str) -> Result<(), Fault> {
+    if copy.image.snapshots().await?.iter().any(|name| name == snapshot) {
+        return Ok(());
+    }
+    Err(Fault::refused(format!(
+        "this node's copy has no complete snapshot {snapshot}, as when a server is put back from a snapshot; take its backup: ctl \
+         backup restore --volume {}",
+        copy.config.name
+    )))
 }
 
 fn permit(step: Step, stored: Option<&Stored>, assigned: &VolumeAssignment) -> Result<Permit, Fault> {

@@ -337,6 +337,29 @@ fn a_stack_with_a_loaded_image_can_be_deployed_from_the_host_of_a_recovery() {
 }
 
 #[test]
+fn after_a_recovery_to_an_earlier_state_the_data_of_a_surviving_host_can_follow() {
+    with_site(|site| {
+        let [one, two] = site.start_cluster("two");
+        let earlier = one.latest_state();
+        one.add_row("damage");
+        one.run("backup create");
+
+        let spare = site.new_server("spare");
+        site.lose(one, &two);
+        let (_, said) = site.restore(&spare, &format!("--backup {earlier} "));
+        spare.expect_rows("monday damage");
+        spare.run("backup create --stack shop");
+        let plan = programs::said(&spare.try_ctl(&words("backup restore --stack shop --dry-run")));
+        assert!(plan.contains("later than the state"), "{plan}");
+
+        let advice =
+            said.lines().find_map(|line| line.split_once("  ctl backup restore")).expect("it says how");
+        spare.run(&format!("backup restore --yes{}", advice.1.replace("STACK", "shop")));
+        spare.expect_rows("monday");
+    });
+}
+
+#[test]
 fn a_stack_returns_as_a_whole_to_a_backup_from_after_the_restored_state() {
     with_site(|site| {
         let [one, _two] = site.start_cluster("one");

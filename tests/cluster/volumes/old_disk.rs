@@ -80,3 +80,25 @@ volumes: {data: {driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1s
         app.laptop.wait_for_success("status");
     });
 }
+
+#[test]
+fn no_failover_counts_on_what_a_copy_had_before_its_disk_was_put_back() {
+    on_nodes(2, |app| {
+        app.deploy(
+            "services: {db: {<<: *task, volumes: ['data:/data']}}
+volumes: {data: {driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1s}}}",
+        );
+        app.sh("app_db.1", "touch /data/monday");
+        copied(app, "app_data", 1);
+
+        let holder = app.holder("app_data");
+        while_off(app, 1 - holder, r#"cp -a "$1" "$1.snapshot""#);
+        app.sh("app_db.1", "touch /data/tuesday");
+        copied(app, "app_data", 1);
+
+        app.cluster.nodes[holder].power_off(app.lan);
+        while_off(app, 1 - holder, r#"rm -r "$1"; mv "$1.snapshot" "$1""#);
+        app.laptop.wait_for_success("volume failover --yes app_data");
+        expect_rows(app, "monday");
+    });
+}

@@ -206,6 +206,12 @@ fn plan_lines(
         );
     } else if plan.is_earlier {
         lines.push("This is not the latest state, so stacks deploy no commit and services follow no tag until you say so.".to_owned());
+        if plan.nodes.iter().any(|node| node.answers && !node.volumes.is_empty()) {
+            lines.push(format!(
+                "To take the volumes of hosts that are alive back to that time too:  ctl backup restore --stack STACK --at {}",
+                time::rfc3339(plan.backup_at_ms)
+            ));
+        }
         lines.push(
             "It does not know hosts that joined later. Add those with `ctl node add`; they keep their data."
                 .to_owned(),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use proto::v1::GetVolumeRequest;
+use tonic::Code;
 
 use super::{cluster, records};
 use crate::error::CommandError;
@@ -58,7 +59,12 @@ async fn of_cluster(global: &Global, name: String) -> Result<NodeVolumeRow, Comm
     let mut volume = proto::v1::Volume { name: name.clone(), id: known.created_at_ms, ..Default::default() };
     if known.is_node_ready {
         let mut holder = super::volumes(&global.on_node(&known.node)).await?;
-        volume = holder.get_volume(GetVolumeRequest { name }).await?.into_inner().volume.unwrap_or_default();
+        match holder.get_volume(GetVolumeRequest { name }).await {
+            Ok(found) => volume = found.into_inner().volume.unwrap_or_default(),
+            // Its node has yet to get the data, or has lost it.
+            Err(status) if status.code() == Code::NotFound => {}
+            Err(status) => return Err(status.into()),
+        }
     }
     let mut statuses = BTreeMap::new();
     for node in

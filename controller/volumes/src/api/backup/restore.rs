@@ -1,12 +1,15 @@
 //! Restores one volume, or those of a stack, under their own names.
 
+use std::time::Duration;
+
 use controller_api::error::ApiError;
 use controller_api::find;
 use controller_base::caller::Caller;
+use controller_base::clock::clock;
 use controller_core::volume::cluster::group::Groups;
 use controller_core::volume::cluster::{self, remedy};
 use controller_core::volume::protection;
-use controller_core::{Node, State, try_apply};
+use controller_core::{Node, State, recovery, try_apply};
 use proto::v1;
 
 use crate::Context;
@@ -15,6 +18,8 @@ use crate::protection::catalog::Catalog;
 use crate::protection::{choose, node, refused, restore};
 
 const MAX_VOLUMES: usize = 1000;
+/// For so long, a restore may be part of the recovery before it.
+const AFTERMATH: Duration = Duration::from_secs(7 * 24 * 3600);
 
 pub(super) async fn restore(
     context: &Context,
@@ -72,6 +77,7 @@ pub(super) async fn restore(
             && origins[index].snapshot.is_empty()
             && request.at_ms == 0
         {
+            warnings.extend(later_than_state(&state, &origin.volume, &backup));
             warnings.extend(catalog.may_be_of_other_data(&origin.volume, &backup));
             warnings.extend(choose::newer_of_other_data(
                 &origin.volume,
@@ -89,6 +95,20 @@ pub(super) async fn restore(
         context.store.propose_as(caller, restore::command(staged)).await?;
     }
     Ok(v1::RestoreResponse { backups, warnings })
+}
+
+/// After a recovery to an earlier state, the latest backups may have the damage that it was to undo.
+fn later_than_state(state: &State, volume: &str, backup: &v1::Snapshot) -> Option<String> {
+    let full = recovery::full(state).filter(|full| full.options.is_earlier)?;
+    if backup.created_at_ms <= full.options.backup_at.0 || clock().since(full.began_at) > AFTERMATH {
+        return None;
+    }
+
+    let time = jiff::Timestamp::from_millisecond(i64::try_from(full.options.backup_at.0).ok()?).ok()?;
+    Some(format!(
+        "the backup of volume {volume} is later than the state to which the cluster was restored; for the data of that time, add \
+         --at {time}"
+    ))
 }
 
 /// With a `lineage`, it has only the backups of that cluster.
