@@ -248,7 +248,7 @@ impl Cluster {
 
             let lost = findings.iter().find_map(|it| it.command.strip_prefix("ctl backup restore --volume "));
             if let Some(name) = lost.filter(|_| self.rng.percent(3)) {
-                self.restore_by_hand(name, backup);
+                given_up.extend(self.restore_by_hand(name, backup));
             }
 
             calm = if self.is_at_rest() { calm + 1 } else { 0 };
@@ -336,11 +336,16 @@ impl Cluster {
         self.tell(format!("{name} comes from its backup: {is_done}"));
     }
 
-    fn restore_by_hand(&mut self, name: &str, backup: &Backup) {
+    /// Returns the silent node to which the volume had moved since the backup, if there is one. Its task must stop when it returns.
+    fn restore_by_hand(&mut self, name: &str, backup: &Backup) -> Option<NodeId> {
         let home = remedy::homes(&self.state, &Groups::of(&self.state), name).first().map(|node| node.id);
-        let Some(replacement) = home.and_then(|node| self.fetch_backup(name, node, backup)) else { return };
+        let replacement = self.fetch_backup(name, home?, backup)?;
         let is_done = self.change(VolumeChange::Replace(vec![replacement]));
         self.tell(format!("the operator restores {name}: {is_done}"));
+
+        let has_it = |host: &&Host| host.volumes.get(name).is_some_and(|data| data.mark.is_live);
+        let silent = self.hosts.iter().filter(has_it).find(|host| !host.has_session)?;
+        is_done.then_some(silent.node)
     }
 
     fn fetch_backup(&mut self, name: &str, node: NodeId, backup: &Backup) -> Option<Replacement> {

@@ -117,6 +117,11 @@ impl Drill<'_, '_> {
         let asks =
             ["volume failover", "node rm", "backup restore"].iter().any(|verb| command.starts_with(verb));
         self.note("# as `ctl status` advises:".to_owned());
+        // After `ctl backup disable`, the cluster has no keys for its backups, and the advice asks for a secret with them.
+        if command.ends_with("--secret SECRET") {
+            self.ctl("secret create SECRET keys");
+        }
+
         self.ctl(&format!("{command}{}", if asks { " --yes" } else { "" }));
         let named = self.data.keys().find(|volume| command.contains(*volume)).cloned();
         if let Some(volume) = named
