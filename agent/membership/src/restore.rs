@@ -4,6 +4,7 @@
 use agent_identity::Identity;
 use agent_identity::store::read_admin;
 use proto::v1;
+use proto::v1::control_client::ControlClient;
 use proto::v1::node::Availability;
 use proto::v1::recoveries_client::RecoveriesClient;
 use proto::v1::swarm_client::SwarmClient;
@@ -154,7 +155,13 @@ impl Shared {
         let restored = async {
             let admin = self.start_restored(source, addresses).await?;
             self.parts.link.send_modify(|link| link.controllers.insert(0, addresses.local()));
-            self.wait_for_session().await?;
+            if let Err(status) = self.wait_for_session().await {
+                return Err(if is_unknown(admin, &identity.node_id).await {
+                    not_in_backup()
+                } else {
+                    status
+                });
+            }
             self.become_manager(admin, &identity.node_id).await
         };
 
@@ -164,4 +171,17 @@ impl Shared {
         }
         Err(status)
     }
+}
+
+/// Whether the controller answers, and does not have this node.
+async fn is_unknown(admin: Channel, node_id: &str) -> bool {
+    let listed = in_time(ControlClient::new(admin).list_nodes(v1::ListNodesRequest::default())).await;
+    listed.is_ok_and(|listed| listed.nodes.iter().all(|node| node.id != node_id))
+}
+
+fn not_in_backup() -> Status {
+    Status::failed_precondition(
+        "this host was removed from the cluster before that backup. Run `ctl cluster leave`, which keeps its volumes, and then \
+         this command again",
+    )
 }

@@ -144,7 +144,10 @@ fn unreachable(context: &Context, why: &str) -> CommandError {
     let error = CommandError::new(Kind::Unavailable, format!("cannot reach a controller ({why})"));
     let on_manager = "on a manager the agent runs it:  systemctl status roadstead-agent; with autolock it waits for:  ctl cluster unlock";
     match context.controllers.iter().all(is_here) {
-        true => error.hint("is it running?  `ctl dev` starts one on this machine").hint(on_manager),
+        true => error
+            .hint("is it running?  `ctl dev` starts one on this machine")
+            .hint(on_manager)
+            .hint("why it has ended:  tail /var/lib/roadstead/agent/swarm/controller.log"),
         false => {
             error.hint("is it running?  on its host:  systemctl status roadstead-controller").hint(on_manager)
         }

@@ -297,7 +297,8 @@ fn an_old_manager_that_returns_and_its_successor_name_each_other_until_it_has_le
         spare.agent.wait_for_success(&format!("cluster init --restore {}", site.destination()));
 
         site.lan.plug(one.host, true);
-        assert!(text(&spare.wait_for_finding("recovery"), "summary").contains(one.host.address()));
+        let advice = text(&spare.wait_for_finding("recovery"), "command");
+        assert_eq!(advice, format!("ssh root@{} ctl cluster leave --force", one.host.address()));
         wait::until("the old manager knows", TIMEOUT, || {
             let said = programs::said(&one.try_ctl(&["status"]));
             if said.contains(&format!("runs at {}", spare.host.address())) { Ok(()) } else { Err(said) }
@@ -444,5 +445,21 @@ fn the_newer_data_of_a_host_that_is_refused_as_a_clone_of_its_own_snapshot_is_of
             programs::succeed(one.command(&words(command)[1..]).current_dir(&site.root));
         }
         one.expect_rows("monday tuesday");
+    });
+}
+
+#[test]
+fn a_host_that_was_removed_before_the_backup_is_told_to_leave_and_then_restores_it() {
+    with_site(|site| {
+        let [one, two] = site.start_cluster("one");
+        one.run("node rm --force --yes two");
+        one.run("backup create");
+        site.lose(one, &two);
+
+        let (_, said) = site.restore(&two, "");
+        assert!(said.contains("Run `ctl cluster leave`"), "{said}");
+        two.agent.run("cluster leave");
+        site.restore(&two, "");
+        two.expect_rows("monday");
     });
 }

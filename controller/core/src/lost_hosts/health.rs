@@ -74,14 +74,19 @@ pub fn obstacle(state: &State) -> Option<Obstacle> {
 
 fn of_hosts(state: &State) -> Option<Obstacle> {
     let full = recovery::full(state);
-    if let Some(full) = full.filter(|full| !full.rivals.is_empty()) {
-        let hosts: Vec<String> = full.rivals.iter().map(|(name, address)| old_host(name, address)).collect();
+    if let Some(full) = full
+        && let Some(first) = full.rivals.values().next()
+    {
+        // By their addresses, since new hosts may have their names.
+        let hosts = Vec::from_iter(
+            full.rivals.iter().map(|(name, address)| format!("{} (the old node {name})", host_of(address))),
+        );
         let summary = format!(
             "the old cluster still runs on {}, so data may be written in two places; to end that and keep its volumes, \
-             run this on each old host, never on a new one, and then add it again with a new --name",
+             run this for each old host, never for a new one, and then add it again with a new --name",
             text::list(hosts.iter().map(String::as_str))
         );
-        return Some(Obstacle::for_user(summary, "ctl cluster leave --force"));
+        return Some(Obstacle::for_user(summary, hosts::leave_command(host_of(first))));
     }
 
     let open = full.filter(|full| !full.is_complete);
@@ -120,10 +125,8 @@ fn of_hosts(state: &State) -> Option<Obstacle> {
     Some(Obstacle::for_user(summary, hosts::replace_command(node)))
 }
 
-/// By its address, since a new host may have its name.
-fn old_host(name: &str, address: &str) -> String {
-    let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
-    format!("{host} (the old node {name})")
+fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _port)| host)
 }
 
 fn of_volumes(state: &State) -> Option<Obstacle> {

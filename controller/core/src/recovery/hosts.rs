@@ -26,6 +26,12 @@ pub fn replace_command(node: &Node) -> String {
     format!("ctl node add --replace {} {host}", node.name)
 }
 
+/// The command that ends the old cluster on a host. It names that host, since on a new manager it would erase the new cluster.
+pub(crate) fn leave_command(host: &str) -> String {
+    let host = host.trim_matches(['[', ']']);
+    format!("ssh root@{} ctl cluster leave --force", if is_one_word(host) { host } else { "HOST" })
+}
+
 fn is_one_word(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "@.:/_-".contains(c))

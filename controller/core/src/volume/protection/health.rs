@@ -75,6 +75,13 @@ fn check_backups(report: &mut Report<'_>) {
     });
 }
 
+/// Whether a volume got its data from the backup that a user has chosen instead of the latest.
+fn is_of_earlier_time(state: &State, name: &str) -> bool {
+    let Some(full) = recovery::full(state).filter(|full| full.options.is_earlier) else { return false };
+    let data_of = state.protection.replacements.refills.get(name).and_then(|refill| refill.data_of);
+    data_of.is_some_and(|time| time <= full.options.backup_at)
+}
+
 /// The finding for data that a node has set aside, if it may be newer than the data in use.
 fn two_histories(state: &State, node: &str, kept: &str) -> Option<Finding> {
     let (name, suffix) = kept.rsplit_once(".kept-")?;
@@ -88,7 +95,13 @@ fn two_histories(state: &State, node: &str, kept: &str) -> Option<Finding> {
             volume.node_name
         )
     } else if refill.is_some_and(|it| epoch_if_of(it.volume_id).is_some_and(|epoch| epoch >= it.epoch)) {
-        format!("it went on without node {node}, which is back with what it had")
+        if is_of_earlier_time(state, name) {
+            format!(
+                "it was restored to an earlier time, and node {node} has later data, perhaps with the damage"
+            )
+        } else {
+            format!("it went on without node {node}, which is back with what it had")
+        }
     } else {
         return None;
     };

@@ -10,7 +10,7 @@ use crate::finding::Observed;
 use crate::history::{self, Record};
 use crate::ids::Ids;
 use crate::object::protection::{DiskVolume, Trash};
-use crate::object::recovery::Refill;
+use crate::object::recovery::{FullRecovery, Recovery, RecoveryOptions, Refill};
 use crate::object::volume::{MoveLimits, Permitted, VolumeState};
 use crate::object::{NodeDescription, Role as TokenRole};
 use crate::volume::cluster::{Role, role};
@@ -304,6 +304,26 @@ fn what_an_earlier_failover_has_left_is_no_second_history_of_a_refilled_volume()
     assert_eq!(check_of("db.kept-5-1"), "failover");
     assert_eq!(check_of("db.kept-5-3"), "two-histories");
     assert_eq!(check_of("db.kept-5-9"), "two-histories");
+}
+
+#[test]
+fn after_a_restore_to_an_earlier_time_the_later_history_is_not_simply_the_better_one() {
+    let mut fixture = Fixture::new();
+    let Volume { id, epoch, .. } = fixture.db();
+    let options =
+        RecoveryOptions { backup_at: Timestamp(3000), is_earlier: true, ..RecoveryOptions::default() };
+    let full = Box::new(FullRecovery { options, is_complete: true, ..FullRecovery::default() });
+    let refill = Refill { volume_id: id, epoch, at: NOW, data_of: Some(Timestamp(2000)) };
+    let set_aside = vec![format!("db.kept-5-{}", epoch + 1)];
+
+    let protection = fixture.state.protection_mut();
+    protection.recovery = Some(Recovery { from_destination: Some(full), ..Recovery::default() });
+    protection.replacements.refills.insert("db".into(), refill);
+    protection.trash.insert(fixture.two, Trash { set_aside, ..Trash::default() }.into());
+
+    let findings = crate::health::findings(&fixture.state, &Observed::default(), NOW);
+    let found = findings.iter().find(|it| it.check == "two-histories").unwrap();
+    assert!(found.summary.contains("perhaps with the damage"), "{}", found.summary);
 }
 
 #[test]
