@@ -75,7 +75,9 @@ impl NodeLink for LinkApi {
 
         let link = self.0.borrow();
         let is_later_copy = link.connected && (1..request.get_ref().lineage).contains(&link.lineage);
-        if let Some(address) = announced.first().filter(|_| is_later_copy) {
+        // A rehearsal that has taken over announces no address.
+        let caller = announced.first().cloned().or(source.map(|source| source.to_string()));
+        if is_later_copy && let Some(address) = caller {
             let summary = format!(
                 "a copy of this cluster that was restored from its backup runs at {address}. Replace no node until you have \
                  ended one of the two, with `ctl cluster leave --force` on its hosts. This warning stays for ten more minutes"

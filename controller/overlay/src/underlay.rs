@@ -58,6 +58,7 @@ async fn announce(context: &Context) {
         addresses.sort_by_key(|address| *address != own);
         let lineage = recovery::lineage_id(&context.store.state());
         let request = &AnnounceControllersRequest { addresses, lineage };
+        let notice = &AnnounceControllersRequest { addresses: Vec::new(), lineage };
 
         // Restored controllers are new to all nodes. Otherwise most find the leader by themselves.
         let is_learning = protection::is_learning(&context.store.state());
@@ -68,12 +69,8 @@ async fn announce(context: &Context) {
             let channel = context.absent_nodes.dial_lazily(&node).ok()?;
             // Most of them are simply down.
             let mut client = NodeLinkClient::new(channel);
-            // Without addresses it only asks whether the node has a session.
-            let request = if is_of_old_cluster(&context.store.state(), &node) {
-                &AnnounceControllersRequest::default()
-            } else {
-                request
-            };
+            // Without addresses it only tells of this copy, and asks whether the node has a session.
+            let request = if is_of_old_cluster(&context.store.state(), &node) { notice } else { request };
             let answer =
                 timeout(ANNOUNCE_TIMEOUT, client.announce_controllers(request.clone())).await.ok()?.ok()?;
             if answer.get_ref().has_session { Some(node) } else { None }

@@ -14,9 +14,12 @@ use std::process::ExitCode;
 use proto::v1::backups_client::BackupsClient;
 use proto::v1::{GetBackupPolicyRequest, GetBackupPolicyResponse, VolumeBackup};
 
+use self::selection::Selection;
+use super::volume::restore::Place;
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output;
+use crate::output::rows::backup::BackupRow;
 use crate::output::rows::volume::SnapshotRow;
 
 const MAX_MESSAGE: usize = 64 << 20;
@@ -60,6 +63,14 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::StartOver(args) => Box::pin(start_over::run(global, args)).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The backups of the state and of all volumes, newest first. Fails if some cannot be listed.
+pub(super) async fn of_cluster(global: &Global) -> Result<Vec<BackupRow>, CommandError> {
+    let mut listing = list::find(global, &Selection::default(), &Place::default()).await?;
+    let rows = std::mem::take(&mut listing.rows);
+    listing.check_complete()?;
+    Ok(rows)
 }
 
 pub(super) async fn client(global: &Global) -> Result<BackupsClient, CommandError> {

@@ -128,6 +128,11 @@ impl BackupRow {
         }
     }
 
+    /// Whether another cluster has made it, such as the original of a restored copy.
+    pub fn is_of_other_cluster(&self) -> bool {
+        self.made_by == Some(OTHER_CLUSTER)
+    }
+
     /// A backup of the volume `name`. `current` is the volume that has this name now, if there is one.
     pub fn of_volume(name: &str, current: Option<&ClusterVolume>, backup: &Snapshot) -> Self {
         let stack = current.map(|volume| volume.owner.clone()).filter(|owner| !owner.is_empty());

@@ -242,7 +242,10 @@ fn check_newer_release(report: &mut Report<'_>, service: &Service) {
 fn check_refill(report: &mut Report<'_>, volume: &Volume, refill: &Refill) {
     let name = &volume.name;
     let Some(data_of) = refill.data_of else { return };
-    if report.now.since(refill.at) >= DAY {
+
+    // The refill has replaced only the epoch that was lost.
+    let has_other_data_since = volume.trash_before_epoch > refill.epoch + 1;
+    if has_other_data_since || report.now.since(refill.at) >= DAY {
         return;
     }
 
@@ -291,7 +294,9 @@ fn check_trash(report: &mut Report<'_>, volume: &Volume, data_of: Timestamp, ref
     };
 
     let later = protection::in_trash(report.state, name).filter(|(_, key, entry)| {
+        // An epoch that begins with a restore has its time. Data that came after the backup may be older than that.
         entry.is_live
+            && entry.epoch <= data_of.0
             && entry.id == volume.id
             && trashed_at(key).is_some_and(|at| data_of < at && at < refilled_at)
     });

@@ -11,7 +11,7 @@ use crate::output::rows::backup::{Scope, is_backed_up};
 use crate::output::rows::user;
 
 // Without any of these, a command is about the whole cluster.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[group(multiple = false)]
 pub(super) struct Selection {
     /// Only the volumes of this stack, instead of the whole cluster

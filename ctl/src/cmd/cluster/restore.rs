@@ -1,20 +1,22 @@
 //! `ctl cluster init --restore` and `ctl cluster take-over`.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ctl_client::input;
 use ctl_client::view::printable;
-use proto::v1::backups_client::BackupsClient;
 use proto::v1::{
-    ListStateBackupsRequest, LostNode, NodeOptions, RestoreClusterRequest, RestorePlan, RestoreSource,
-    TakeOverRequest,
+    GetRecoveryRequest, LostNode, NodeOptions, RefilledVolume, RestoreClusterRequest, RestorePlan,
+    RestoreSource, TakeOverRequest,
 };
 
 use super::membership;
+use crate::cmd::backup;
 use crate::cmd::recovery;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
+use crate::output::rows::backup::BackupRow;
 use crate::output::{self, time};
 use crate::terminal;
 
@@ -222,21 +224,34 @@ fn plan_lines(
 
 /// A rehearsal has the data of its beginning, while the real cluster has gone on.
 async fn check_no_later_backup(global: &Global) -> Result<(), CommandError> {
-    let mut client = BackupsClient::new(crate::cmd::controller(global).await?);
-    let listed = client.list_state_backups(ListStateBackupsRequest {}).await;
-    let listed = listed.map_err(|status| {
-        CommandError::from(status).hint("to take over without a look at the backups, add --force")
-    })?;
+    let listed = backup::of_cluster(global).await;
+    let backups =
+        listed.map_err(|error| error.hint("to take over without a look at the backups, add --force"))?;
+    let refilled =
+        recovery::client(global).await?.get_recovery(GetRecoveryRequest {}).await?.into_inner().refilled;
 
-    let newest = listed.into_inner().backups.into_iter().max_by_key(|backup| backup.order_ms);
-    let Some(later) = newest.filter(|backup| backup.is_of_other_cluster) else { return Ok(()) };
+    let Some(later) = later_backup(&backups, &refilled) else { return Ok(()) };
     let why = format!(
-        "the old cluster has made a backup at {}, which this copy lacks",
+        "the old cluster has made the backup {} at {}, which this copy lacks",
+        later.name,
         time::rfc3339(later.created_at_ms)
     );
     Err(CommandError::new(Kind::Conflict, why)
         .hint("to keep that data, end the copy with `ctl cluster leave --force`, and restore without --rehearse")
         .hint("to go on with the copy's data, add --force"))
+}
+
+/// The latest backup of the state or of a volume, if that is another cluster's and was not restored. `backups` are newest first.
+fn later_backup<'a>(backups: &'a [BackupRow], refilled: &[RefilledVolume]) -> Option<&'a BackupRow> {
+    let is_restored = |backup: &BackupRow| {
+        refilled
+            .iter()
+            .any(|it| Some(&it.name) == backup.volume.as_ref() && it.data_of_ms >= backup.created_at_ms)
+    };
+
+    let mut seen = BTreeSet::new();
+    let mut latest = backups.iter().filter(|backup| seen.insert(&backup.volume));
+    latest.find(|backup| backup.is_of_other_cluster() && !is_restored(backup))
 }
 
 pub(super) async fn take_over(global: &Global, force: bool) -> Result<(), CommandError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use itest::ctl::{text, words};
-use itest::wait;
+use itest::{programs, wait};
 
 use super::site::{wait_until_saved, with_site};
 use crate::volumes::TIMEOUT;
@@ -57,6 +57,10 @@ fn a_rehearsal_writes_nothing_outside_and_a_copy_that_takes_over_keeps_its_backu
         site.lan.plug(spare.host, true);
         spare.run("cluster take-over --force");
         assert!(text(&spare.wait_for_finding("recovery"), "summary").contains("the old cluster still runs"));
+        wait::until("the old cluster knows too", TIMEOUT, || {
+            let said = programs::said(&one.try_ctl(&["status"]));
+            if said.contains(&format!("runs at {}", spare.host.address())) { Ok(()) } else { Err(said) }
+        });
         for manager in [&one, &spare] {
             manager.wait_for_success("backup create");
         }
@@ -124,5 +128,35 @@ fn the_host_of_an_abandoned_copy_brings_none_of_its_data_into_the_real_cluster()
         });
         one.expect_rows("monday tuesday");
         assert_eq!(one.containers(), database);
+    });
+}
+
+#[test]
+fn a_rehearsal_takes_over_only_if_it_has_the_latest_backup_of_each_volume() {
+    with_site(|site| {
+        let [one, two] = site.start_cluster("one");
+        one.add_row("tuesday");
+        one.run("backup create --stack shop");
+        wait_until_saved(&one);
+
+        let spare = site.new_server("spare");
+        site.restore(&spare, "--rehearse ");
+        spare.expect_rows("monday tuesday");
+        let take_over = || {
+            [&one, &two].iter().for_each(|old| site.lan.plug(old.host, false));
+            programs::said(&spare.try_ctl(&words("cluster take-over")))
+        };
+
+        one.add_row("wednesday");
+        one.run("backup create --volume shop_data");
+        let later = text(&one.json(&words("backup ls --volume shop_data"))[0], "name");
+        let said = take_over();
+        assert!(said.contains(&later) && said.contains("which this copy lacks"), "{said}");
+
+        spare.agent.run("cluster leave --force");
+        site.restore(&spare, "--rehearse ");
+        spare.expect_rows("monday tuesday wednesday");
+        let said = take_over();
+        assert!(said.contains("the real one now"), "{said}");
     });
 }

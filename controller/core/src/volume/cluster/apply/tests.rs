@@ -340,6 +340,19 @@ fn data_in_a_trash_that_is_newer_than_the_backup_of_a_refilled_volume_is_named()
     let findings = crate::health::findings(&fixture.state, &Observed::default(), NOW);
     let found = findings.iter().find(|it| it.check == "two-histories").unwrap();
     assert_eq!(found.command, "ctl volume undelete db.trash-3000-1");
+
+    let has_warning = |state: &State| {
+        crate::health::findings(state, &Observed::default(), NOW).iter().any(|it| it.check == "two-histories")
+    };
+    let mut restored_since = fixture.state.clone();
+    let mut volume = fixture.db();
+    volume.trash_before_epoch = 4001;
+    restored_since.put_volume(volume);
+    assert!(!has_warning(&restored_since), "a user has chosen other data since");
+
+    let entries = [("db.trash-3000-1".to_owned(), DiskVolume { epoch: 2500, ..entry })].into();
+    fixture.state.protection_mut().trash.insert(fixture.two, Trash { entries, ..Trash::default() }.into());
+    assert!(!has_warning(&fixture.state), "the entry is a restore that was undone");
 }
 
 #[test]
