@@ -33,9 +33,13 @@ fn a_rehearsal_writes_nothing_outside_and_a_copy_that_takes_over_keeps_its_backu
         let (code, said) = site.restore(&spare, "--rehearse --replace two ");
         // If the state was saved during a run of the job, the status warns that this run cannot start.
         assert!(code == 0 || said.contains("is a job, and does not run in a rehearsal"), "{code}: {said}");
-        // From here on, whatever is written is the copy's.
         one.run("backup disable");
-        let stored = site.stored();
+        // A backup that has begun goes on. After that, whatever is written is the copy's.
+        let stored = wait::until("the real cluster has ended its backup", TIMEOUT, || {
+            let before = site.stored();
+            std::thread::sleep(Duration::from_secs(15));
+            if site.stored() == before { Ok(before) } else { Err(String::new()) }
+        });
 
         spare.expect_rows("monday");
         spare.add_row("rehearsal");
