@@ -70,6 +70,12 @@ fn status_names_what_is_wrong_and_a_command_that_runs() {
         let said = programs::said(&output);
         assert!(output.status.success() || said.contains("password/below"), "{command}: {said}");
     }
+
+    // The higher limit is too low as well. A rollback changes the spec, which is a conflict for another update.
+    wait::until("the advised update of greedy has ended", SOON, || {
+        let update = dev.json(&words("service inspect greedy"))["update"].take();
+        if update == "updating" { Err(update.to_string()) } else { Ok(()) }
+    });
     dev.ctl(&words("service update --detach --label-add com.docker.stack.namespace=shop greedy"));
     wait::until("the advice for a stack is to change its file", SOON, || {
         let all: Vec<String> = findings().iter().map(|one| fields(one, "check command")).collect();
