@@ -143,15 +143,16 @@ fn unreachable(context: &Context, why: &str) -> CommandError {
     let is_here = |address: &String| address.starts_with("127.") || address.starts_with("localhost:");
     let error = CommandError::new(Kind::Unavailable, format!("cannot reach a controller ({why})"));
     let on_manager = "on a manager the agent runs it:  systemctl status roadstead-agent; with autolock it waits for:  ctl cluster unlock";
-    match context.controllers.iter().all(is_here) {
-        true => error
-            .hint("is it running?  `ctl dev` starts one on this machine")
-            .hint(on_manager)
-            .hint("why it has ended:  tail /var/lib/roadstead/agent/swarm/controller.log"),
-        false => {
-            error.hint("is it running?  on its host:  systemctl status roadstead-controller").hint(on_manager)
-        }
+
+    if !context.controllers.iter().all(is_here) {
+        return error
+            .hint("is it running?  on its host:  systemctl status roadstead-controller")
+            .hint(on_manager);
     }
+    error
+        .hint("is it running?  `ctl dev` starts one on this machine")
+        .hint(on_manager)
+        .hint("why it has ended:  tail /var/lib/roadstead/agent/swarm/controller.log")
 }
 
 fn addresses(context: &Context) -> Result<Vec<retry::Address>, CommandError> {

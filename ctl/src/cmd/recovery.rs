@@ -103,11 +103,16 @@ pub(super) async fn follow(global: &Global, since_ms: u64) -> Result<ExitCode, C
     let status = loop {
         let status = client.get_status(GetStatusRequest {}).await?.into_inner();
         let are_running = status.tasks.is_none_or(|tasks| tasks.healthy >= tasks.total);
-        let needs_user = status
-            .findings
-            .iter()
-            .any(|finding| finding.check == "volume-lost" && finding.severity() != Severity::Info);
-        if !is_complete || are_running || needs_user || began.elapsed() > START_TIMEOUT {
+        let has_finding = |check: &str| {
+            status
+                .findings
+                .iter()
+                .any(|finding| finding.check == check && finding.severity() != Severity::Info)
+        };
+
+        // Services that are late while another host is missing probably wait for that.
+        let patience = if has_finding("node-down") { HOST_TIMEOUT } else { START_TIMEOUT };
+        if !is_complete || are_running || has_finding("volume-lost") || began.elapsed() > patience {
             break status;
         }
 

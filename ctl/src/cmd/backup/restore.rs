@@ -99,6 +99,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
         return Err(CommandError::internal("cancelled; nothing was restored"));
     }
 
+    output::note("fetching the data; if the store fails, that is tried again for some minutes");
     let mut volumes = Vec::from_iter(plan.origins().iter().map(|origin| located(origin, &args.place)));
     if let Some(name) = args.new_name {
         // The scope is one volume, so the plan has one backup.

@@ -177,6 +177,8 @@ fn plan_lines(
             format!("  node {name}: this host takes its place")
         } else if is_rehearsal {
             format!("  node {name}: add a spare host with --replace {name}, or after a minute its volumes go to a host that can run their tasks")
+        } else if node.volumes.is_empty() {
+            format!("  node {name} does not answer, and has no volumes")
         } else {
             format!("  node {name} does not answer: it keeps all if it comes back; if you replace it:")
         });

@@ -230,6 +230,11 @@ fn is_of_stack(volume: &DiskVolume, stack: &str, known: &[ClusterVolume]) -> boo
         return current.owner == stack && current.renamed_from.is_empty();
     }
 
+    // What a node had set aside only begins with the name of a stack's volume.
+    if volume.name.contains(".kept-") {
+        return false;
+    }
+
     let has_prefix = |stack: &str| volume.name.starts_with(&format!("{stack}_"));
     match volume.labels.get(STACK_LABEL) {
         Some(label) => label == stack || (has_prefix(stack) && !has_prefix(label)),
@@ -310,6 +315,11 @@ mod tests {
         };
 
         assert!(is_of_stack(&imported, "shop", &[]));
+        assert!(!is_of_stack(
+            &DiskVolume { name: "shop_data.kept-5-1".into(), ..imported.clone() },
+            "shop",
+            &[]
+        ));
         assert!(is_of_stack(&imported, "blog", &owned_by("blog")));
         assert!(!is_of_stack(&imported, "shop", &owned_by("blog")));
         assert!(!is_of_stack(&imported, "shop", &owned_by("")));
