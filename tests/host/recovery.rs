@@ -247,14 +247,18 @@ impl Site {
         count
     }
 
-    fn reboot(&mut self) {
+    /// Restarts all servers, each at the address that it has by now.
+    fn restart(&mut self) {
         for Server { machine, address } in std::mem::take(&mut self.servers) {
             let machine = machine.reboot();
             machine.plug_into(&self.lan, &address);
             machine.run("ip route add default via 192.0.2.1");
             self.servers.push(Server { machine, address });
         }
+    }
 
+    fn reboot(&mut self) {
+        self.restart();
         for server in &self.servers[..self.managers] {
             let is_healthy = || advice(&server.machine)?.map_or(Ok(()), Err);
             wait::until("each manager says that all is healthy", TIMEOUT, is_healthy);
@@ -291,6 +295,24 @@ fn three_managers_come_back_from_each_loss() {
     for lost in [[0].as_slice(), &[1], &[2], &[0, 1], &[0, 2], &[1, 2], &[0, 1, 2]] {
         site.lose(lost);
     }
+}
+
+#[test]
+fn managers_that_all_have_new_addresses_come_back_with_all_data() {
+    let mut site = Site::start(2, 2);
+    for number in 0..2 {
+        site.servers[number].address = site.new_address();
+    }
+    site.restart();
+    site.update_names();
+
+    site.recover(Some(0));
+    site.verify(&[], Instant::now());
+
+    // The second one is a worker now.
+    site.managers = 1;
+    site.reboot();
+    site.verify(&[], Instant::now());
 }
 
 #[test]

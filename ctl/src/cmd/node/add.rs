@@ -94,7 +94,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let mut control = crate::cmd::control(global).await?;
     let before = nodes(&mut control).await?;
     let mut replacement = Replacement::plan(global, args.replace.as_deref()).await?;
-    let mut plan = check(global, &args, &mut control, &before, replacement.as_ref()).await?;
+    let mut plan = check(global, &args, &mut control, replacement.as_ref()).await?;
     // The host still has the node's identity, so it was not lost.
     replacement.take_if(|_| plan.node.is_some());
     plan.steps.extend(replacement.iter().flat_map(Replacement::steps));
@@ -134,7 +134,6 @@ async fn check(
     global: &Global,
     args: &Args,
     control: &mut Control,
-    nodes: &[Node],
     replacement: Option<&Replacement>,
 ) -> Result<Plan, CommandError> {
     let packages = args.packages.as_deref().map(packages::list).transpose()?;
@@ -151,9 +150,12 @@ async fn check(
         [("controllers", &*controllers.join(" ")), ("from_apt", if packages.is_none() { "yes" } else { "" })];
     let begun = jiff::Timestamp::now().as_second();
     let facts = host::run(&args.host, Script::Probe, &variables, "check the host").await?;
+
+    // After the probe, so that a host which is connected to this cluster is listed as ready.
+    let nodes = nodes(control).await?;
     let known = Known {
         cluster_id: &cluster_id,
-        nodes,
+        nodes: &nodes,
         controllers: &controllers,
         name: replacement.map(Replacement::name).or(args.name.as_deref()),
         replaces: replacement.is_some(),

@@ -47,7 +47,7 @@ pub(super) struct Plan {
     /// The node that the host is already.
     pub(super) node: Option<Node>,
     pub(super) name: String,
-    /// Where it joins; empty if it has joined.
+    /// Where it joins; empty if it has joined, and knows where its controllers are.
     pub(super) controller: String,
 }
 
@@ -157,7 +157,11 @@ impl Plan {
         self.node = identity.and_then(|own| known.nodes.iter().find(|node| node.id == own.node_id).cloned());
 
         // A restored cluster has the ID of its original. A host that was only removed from this one is connected to none.
-        if has_same_cluster_id && self.node.is_none() && (known.is_rehearsal || facts.has("connected")) {
+        let is_of_other_copy = match &self.node {
+            Some(node) => facts.has("connected") && !super::is_ready(node),
+            None => has_same_cluster_id && (known.is_rehearsal || facts.has("connected")),
+        };
+        if is_of_other_copy {
             self.problems.push(
                 "it is a node of another copy of this cluster, such as the real one beside a rehearsal; use another host, or \
                  run `ctl cluster leave` on it first"
@@ -165,13 +169,25 @@ impl Plan {
             );
         }
 
+        let reached = known.controllers.iter().find(|address| *address == facts.text("reaches"));
         if let Some(node) = &self.node {
             self.name.clone_from(&node.name);
             if known.name.is_some_and(|name| name != node.name) {
                 self.problems
                     .push(format!("it is already the node {}, and nodes cannot be renamed", node.name));
             }
-            if !super::is_ready(node) || !facts.has("active") {
+
+            // A running agent finds no controller if both have new addresses.
+            if !super::is_ready(node)
+                && facts.has("active")
+                && let Some(address) = reached
+            {
+                self.controller.clone_from(address);
+                self.steps.push(format!(
+                    "restart the agent of node {}, with the controller at {address}",
+                    node.name
+                ));
+            } else if !super::is_ready(node) || !facts.has("active") {
                 self.steps.push(format!("start the agent of node {}", node.name));
             }
             return;
@@ -184,7 +200,7 @@ impl Plan {
             Ok(name) => self.name = name,
             Err(rule) => self.problems.push(format!("its hostname is no node name ({rule}); use --name")),
         }
-        match known.controllers.iter().find(|address| *address == facts.text("reaches")) {
+        match reached {
             Some(address) => self.controller.clone_from(address),
             // Without bash nothing was tried.
             None if facts.all("missing").iter().any(|program| program == "bash") => {}
@@ -205,6 +221,10 @@ mod tests {
                        @overlayfs|@filesystem xfs|@free 9000000|@candidate 0.1.0|@reaches c:7443";
 
     fn planned(lines: &str) -> Plan {
+        planned_among(&[], lines)
+    }
+
+    fn planned_among(nodes: &[Node], lines: &str) -> Plan {
         let mut facts = Facts::default();
         lines.split('|').for_each(|line| _ = facts.add(line));
         let controllers = ["c:7443".to_owned()];
@@ -215,7 +235,7 @@ mod tests {
             &facts,
             &Known {
                 cluster_id: "c1",
-                nodes: &[],
+                nodes,
                 controllers: &controllers,
                 name,
                 packages,
@@ -251,6 +271,21 @@ mod tests {
             let problems = planned(&FIT.replace(fact, instead)).problems;
             assert!(problems.len() == 1 && problems[0].contains(said), "{said}: {problems:?}");
         }
+    }
+
+    #[test]
+    fn a_node_that_is_not_ready_is_told_of_the_controller_unless_another_one_has_it() {
+        let nodes = [Node { id: "n".into(), name: "n1".into(), ..Node::default() }];
+        let planned = |more: &str| {
+            planned_among(
+                &nodes,
+                &format!(r#"{FIT}|@installed deb|@identity {{"node_id":"n","cluster_id":"c1"}}{more}"#),
+            )
+        };
+
+        assert_eq!(planned("").controller, "", "an agent that was off keeps the address that it joined by");
+        assert_eq!(planned("|@active").controller, "c:7443");
+        assert!(planned("|@active|@connected").problems[0].contains("another copy"));
     }
 
     #[test]

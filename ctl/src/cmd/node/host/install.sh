@@ -2,8 +2,8 @@
 # back as it was: a failure, an interrupted ctl and a lost connection all end the input.
 # $sizes: of the packages that follow on standard input; without any they come from apt's sources.
 # $format: "archive" if what follows is one archive instead.
-# $controller, $name: where to join and as what; empty for a host that is a node already. $timeout: in seconds.
-# After the packages comes a line with the token, once "installed" has been reported.
+# $controller, $name: where to join and as what; no controller for a node that knows its own. $timeout: in seconds.
+# After the packages comes a line with the token, once "installed" has been reported. It is empty for a node.
 
 work=/run/roadstead-node-add
 dropin=/run/systemd/system/$unit.d/node-add.conf
@@ -52,7 +52,7 @@ install_packages() {
 prepare_join() {
     local kept
     kept=$(printf '%s\n' "$options" | sed -E 's/--(join|name|token)(=| +)[^ ]+//g; s/["\\]/\\&/g')
-    printf 'AGENT_OPTIONS="%s --join %s --name %s"\nROADSTEAD_JOIN_TOKEN=%s\n' "$kept" "$controller" "$name" "$1" >"$work/environment" &&
+    printf 'AGENT_OPTIONS="%s --join %s --name %s"\n%s\n' "$kept" "$controller" "$name" "${1:+ROADSTEAD_JOIN_TOKEN=$1}" >"$work/environment" &&
         mkdir -p "${dropin%/*}" && printf '[Service]\nEnvironmentFile=%s\n' "$work/environment" >"$dropin" &&
         systemctl daemon-reload
 }
