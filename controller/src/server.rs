@@ -156,6 +156,7 @@ pub async fn serve(
         absent_nodes,
         own: own.clone(),
         observations: observations.clone(),
+        other_copy: Arc::default(),
     };
     let membership = controller_membership::Context {
         pools: pools.clone(),
@@ -197,6 +198,7 @@ pub async fn serve(
             Arc::new(services.clone()),
             Arc::new(git.clone()),
             Arc::new(volumes.clone()),
+            Arc::new(overlay.clone()),
             Arc::new(clones.clone()),
         ],
         usage: Usage::open(&history_dir.join("usage")),

@@ -100,6 +100,8 @@ const RULES: &[Rule] = &[
     never_in_core("std::thread"),
     never_in_core("std::env"),
     never_in_core("async fn"),
+    never_in_core("Timestamp::now"),
+    never_in_core("Zoned"),
     only_in(
         "raft::",
         &["controller/consensus/", "controller/tests/", "tests/tidy/"],

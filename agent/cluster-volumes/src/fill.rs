@@ -121,6 +121,14 @@ impl ClusterVolumes {
             Err(Fault::Storage(error))
                 if error.is_full() && stored.image.size().is_some() && !restic::keeps_holes().await => {}
             Err(Fault::Storage(error @ Error::Tool { .. })) if !error.is_full() => {
+                // The cluster may not know the volume of a repository that a user has named.
+                if origin.volume.is_empty() {
+                    return Err(Fault::refused(format!(
+                        "the backup in {} cannot be restored. It may be damaged: try another one. {error}",
+                        origin.repository
+                    )));
+                }
+
                 self.report_reading(&origin.volume, &origin.repository, Reading::Damaged).await;
                 return Err(Fault::refused(format!(
                     "the backup of volume {0} cannot be restored, and nothing was replaced. It may be damaged: try another one from \

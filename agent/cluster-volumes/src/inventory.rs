@@ -53,7 +53,7 @@ impl ClusterVolumes {
             let name = &stored.config.name;
 
             // A volume that a container has cannot be renamed.
-            if mark.id == 0 || self.store().set_aside(name, mark).await.is_err() {
+            if mark.id == 0 || self.store().set_aside(name, mark, None).await.is_err() {
                 self.store().set_mark(name, None).await?;
             }
         }

@@ -155,7 +155,7 @@ impl ClusterVolumes {
             let kept = if former.is_rehearsal {
                 self.keep_rehearsed(&stored).await?
             } else {
-                self.store().set_aside(name, mark).await?
+                self.store().set_aside(name, mark, None).await?
             };
             info!(volume = name, kept, "a volume of another copy of the cluster is kept under another name");
         }

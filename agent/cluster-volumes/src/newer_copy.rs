@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
-use agent_base::problems;
 use agent_engine::volume::{Mark, Role, Stored};
 use proto::v1::VolumeAssignment;
 use proto::v1::volume_assignment::{self, Pending};
 use proto::v1::volume_report::Kind;
+use tracing::warn;
 
 use super::controllers::report;
-use super::{ClusterVolumes, Fault, old_disk, snapshot_name};
+use super::{ClusterVolumes, Fault, snapshot_name};
 
 /// Snapshots of users do not count: those can be deleted on either node.
 fn newest_automatic(snapshots: &[String]) -> Option<&String> {
@@ -90,14 +90,9 @@ impl ClusterVolumes {
             self.report(vec![report(assigned, Kind::Copied)]).await;
         }
         self.store().promote_snapshot(&copy, latest, self.unfinished(name)?).await?;
-        let kept = self.store().set_aside(name, mark).await?;
+        let kept = self.store().set_aside(name, mark, Some(snapshot_name::time(latest))).await?;
 
-        let summary = format!(
-            "the copy of volume {name} was newer than the volume, and is kept as {kept} until you take or remove it. It has the \
-             writes until {}",
-            old_disk::time(snapshot_name::time(latest))
-        );
-        problems::set(&old_disk::subject(&kept), [summary]);
+        warn!(volume = name, kept, "a copy was newer than its volume, and is kept under another name");
         Ok(())
     }
 }

@@ -31,7 +31,7 @@ pub(crate) fn subject(volume: &str) -> String {
     format!("age of volume {volume}")
 }
 
-pub(crate) fn time(ms: u64) -> String {
+fn time(ms: u64) -> String {
     let time = jiff::Timestamp::from_millisecond(i64::try_from(ms).unwrap_or_default()).unwrap_or_default();
     format!("{time:.0}")
 }

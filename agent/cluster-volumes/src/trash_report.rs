@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use agent_base::problems;
-use agent_engine::volume::{Act, ActKind, is_set_aside};
+use agent_engine::volume::{Act, ActKind, COPIED_AT_LABEL, is_set_aside};
 use proto::v1::data_act::Kind;
 use proto::v1::volume_reports_client::VolumeReportsClient;
 use proto::v1::{DataAct, ReportTrashRequest, TrashEntry};
 
-use super::{ClusterVolumes, Fault, controllers, old_disk, trash};
+use super::{ClusterVolumes, Fault, controllers, trash};
 
 /// A prune removes many volumes, which are reported together.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -20,15 +19,9 @@ impl ClusterVolumes {
         let mut sessions = self.0.knows_disks.subscribe();
         let mut changes = self.store().changes();
         let mut reported = None;
-        let mut set_aside: Vec<String> = Vec::new();
 
         loop {
             let contents = self.trash_contents();
-            for gone in set_aside.iter().filter(|name| !contents.set_aside.contains(name)) {
-                problems::clear(&old_disk::subject(gone));
-            }
-            set_aside.clone_from(&contents.set_aside);
-
             let acts = self.store().unreported_acts();
             let is_news = reported.as_ref() != Some(&contents) || !acts.is_empty();
 
@@ -67,9 +60,14 @@ impl ClusterVolumes {
             }
         }
 
-        let names = self.store().list().into_iter().map(|volume| volume.name);
-        let set_aside = names.filter(|name| is_set_aside(name)).take(MAX_REPORTED).collect();
-        ReportTrashRequest { entries, set_aside, acts: Vec::new() }
+        let mut contents = ReportTrashRequest { entries, ..ReportTrashRequest::default() };
+        for volume in self.store().list().into_iter().filter(|it| is_set_aside(&it.name)).take(MAX_REPORTED) {
+            if let Some(Ok(ms)) = volume.labels.get(COPIED_AT_LABEL).map(|text| text.parse()) {
+                contents.copied_at_ms.insert(volume.name.clone(), ms);
+            }
+            contents.set_aside.push(volume.name);
+        }
+        contents
     }
 
     async fn send_report(&self, contents: ReportTrashRequest, acts: &[Act]) -> Result<(), Fault> {

@@ -196,6 +196,7 @@ impl ClusterVolumes {
         let mut labels =
             self.store().stored(&assigned.replacement).map(|stored| stored.config.labels).unwrap_or_default();
         labels.remove(container_spec::task::SLOT_LABEL);
+        labels.remove(agent_engine::volume::COPIED_AT_LABEL);
         labels.extend(assigned.labels.clone());
         let mark = Mark { needs_lease: assigned.lease_ms != 0, ..mark(assigned, MarkRole::Live) };
         self.store().rename(&assigned.replacement, &assigned.name, Some(mark), Some(labels)).await?;
@@ -240,7 +241,7 @@ impl ClusterVolumes {
     async fn set_aside(&self, stored: &Stored) -> Result<(), Fault> {
         let name = &stored.config.name;
         let Some(mark) = stored.mark else { return Ok(()) };
-        let kept = self.store().set_aside(name, mark).await?;
+        let kept = self.store().set_aside(name, mark, None).await?;
         warn!(
             volume = name,
             kept, "another node has taken a volume over; what this one had is kept under another name"

@@ -76,7 +76,7 @@ pub(crate) use self::open::{create_subpath, subpath};
 pub use self::removal::Removal;
 pub use self::slot::Slot;
 use self::trash::Trashed;
-pub use self::trash::{Origin, TrashEntry, is_set_aside};
+pub use self::trash::{COPIED_AT_LABEL, Origin, TrashEntry, is_set_aside};
 
 /// What is asked for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

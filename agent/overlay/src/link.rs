@@ -84,7 +84,12 @@ impl NodeLink for LinkApi {
             );
             problems::incident(link::LATER_COPY, summary);
         }
-        Ok(Response::new(AnnounceControllersResponse { has_session: link.connected }))
+
+        Ok(Response::new(AnnounceControllersResponse {
+            has_session: link.connected,
+            lineage: link.lineage,
+            controller: link.controllers.first().cloned().unwrap_or_default(),
+        }))
     }
 
     async fn get_instance(&self, _: Request<GetInstanceRequest>) -> Reply<GetInstanceResponse> {

@@ -68,7 +68,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::UpdateNode { id, availability, labels, at: _ } => {
             node::update(state, *id, *availability, labels)
         }
-        Command::RemoveNode { id, force, at: _ } => node::remove(state, *id, *force),
+        Command::RemoveNode { id, force, at } => crate::lost_hosts::nodes::remove(state, *id, *force, *at),
         Command::SetLostAfter { seconds } => cluster::set_lost_after(state, *seconds),
         Command::SetFloatingAddresses { addresses } => cluster::set_floating_addresses(state, addresses),
         Command::SetAbsence { hours } => cluster::set_absence(state, *hours),

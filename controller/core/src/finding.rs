@@ -6,12 +6,14 @@ use std::time::Duration;
 use crate::ids::{NodeId, ServiceId};
 use crate::object::alert::{Finding, Severity};
 use crate::object::underlay::Encryption;
+use crate::recovery::other_copy::OtherCopy;
 use crate::state::State;
 use crate::text::both_ends;
 use crate::time::Timestamp;
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 43] = [
+pub const CHECKS: [&str; 44] = [
+    "split",
     "no-leader",
     "recovery",
     "many-nodes-down",
@@ -86,6 +88,8 @@ pub struct Observed {
     pub nodes: BTreeMap<NodeId, NodeHealth>,
     /// The addresses of the hosts that were refused because they have a copy of a node's disk.
     pub clones: BTreeMap<NodeId, BTreeSet<String>>,
+    /// Nodes without a session here have one with another controller.
+    pub other_copy: Option<OtherCopy>,
 }
 
 /// The requests to a route.

@@ -41,9 +41,13 @@ pub const COUNTED_PAUSES: u32 = 19;
 /// checks its backups by itself.
 pub const RECOVERY: u32 = 20;
 
+/// The first generation that remembers the nodes that were removed during a recovery, and the times of copies that nodes
+/// have set aside.
+pub const LATE_RETURNS: u32 = 21;
+
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command in `command/generation.rs`.
-pub const GENERATION: u32 = 20;
+pub const GENERATION: u32 = 21;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

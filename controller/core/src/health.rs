@@ -23,6 +23,7 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     crate::clocks::check(&mut report);
     crate::network::health::check(&mut report);
     crate::routes::health::check(&mut report);
+    crate::lost_hosts::split::check(&mut report);
     crate::lost_hosts::health::check(&mut report);
     crate::volume::health::check(&mut report);
     crate::volume::protection::health::check(&mut report);

@@ -3,6 +3,7 @@
 pub(crate) mod apply;
 pub mod health;
 pub(crate) mod nodes;
+pub(crate) mod split;
 pub mod volumes;
 
 use std::time::Duration;

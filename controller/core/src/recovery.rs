@@ -10,6 +10,7 @@
 //! This module tells where a recovery stands; [`crate::lost_hosts`] takes its steps.
 
 pub mod hosts;
+pub mod other_copy;
 
 use std::sync::Arc;
 

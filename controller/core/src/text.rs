@@ -1,5 +1,7 @@
 //! Text for findings and events, which quote what programs and users have written.
 
+use crate::time::Timestamp;
+
 /// The most characters of a line.
 const MAX_CHARS: usize = 300;
 /// The most names in a list.
@@ -31,6 +33,12 @@ pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
         0 => first,
         more => format!("{first} and {more} more"),
     }
+}
+
+/// As in `2027-01-08T20:47:22Z`.
+pub(crate) fn time(at: Timestamp) -> String {
+    let time = i64::try_from(at.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    format!("{:.0}", time.unwrap_or_default())
 }
 
 #[cfg(test)]

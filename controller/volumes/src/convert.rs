@@ -198,7 +198,11 @@ fn for_holder(state: &State, volume: &Volume, mut told: v1::VolumeAssignment) ->
             told.origin = Some(v1::VolumeOrigin { volume: name, snapshot, ..v1::VolumeOrigin::default() });
         }
         Some(Pending::Create(Some(Origin::Backup { repository, secret, id }))) => {
-            let volume = String::new();
+            let is_source = |other: &Volume| {
+                protection::backup_of(state, other).is_some_and(|it| it.repository(&other.name) == repository)
+            };
+            let source = state.volumes().find(|other| is_source(other));
+            let volume = source.map(|source| source.name.clone()).unwrap_or_default();
             told.origin =
                 Some(v1::VolumeOrigin { volume, snapshot: id, is_backup: true, repository, secret });
         }

@@ -108,7 +108,11 @@ impl VolumeReports for Context {
         let node = known_node(&self.store, request.extensions())?;
         let mut request = request.into_inner();
         let acts = std::mem::take(&mut request.acts);
-        let trash = inventory::trash(request);
+        let mut trash = inventory::trash(request);
+        if !self.store.state().records(controller_core::generation::LATE_RETURNS) {
+            trash.copied_at.clear();
+        }
+
         protection::record(self, ProtectionChange::Trash { node, trash }).await?;
         let has_recorded_acts = node_acts::record(self, node, acts).await?;
         Ok(Response::new(v1::ReportTrashResponse { has_recorded_acts }))

@@ -6,7 +6,7 @@ use container_spec::mount::{cluster::MAX_SIZE, is_volume_name};
 use container_spec::task::{SLOT_LABEL, STACK_LABEL};
 use controller_core::command::protection::{Inventory, RunningTask};
 use controller_core::object::protection::{DiskVolume, Trash};
-use controller_core::{NetworkAddress, State, recovery};
+use controller_core::{NetworkAddress, State, Timestamp, recovery};
 use proto::v1;
 
 const MAX_VOLUMES: usize = 10_000;
@@ -73,14 +73,15 @@ pub fn trash(request: v1::ReportTrashRequest) -> Trash {
         volume.labels.retain(|key, _| key == STACK_LABEL);
         Some((entry.key, volume))
     };
+
+    let set_aside: Vec<String> =
+        request.set_aside.into_iter().filter(|name| is_volume_name(name)).take(MAX_TRASH).collect();
+    let time_of = |name: &String| Some((name.clone(), Timestamp(*request.copied_at_ms.get(name)?)));
+
     Trash {
         entries: entries.filter_map(entry).take(MAX_TRASH).collect(),
-        set_aside: request
-            .set_aside
-            .into_iter()
-            .filter(|name| is_volume_name(name))
-            .take(MAX_TRASH)
-            .collect(),
+        copied_at: set_aside.iter().filter_map(time_of).collect(),
+        set_aside,
     }
 }
 

@@ -116,6 +116,9 @@ fn verify_fails_for_a_missing_or_damaged_backup_and_names_it() {
             let damage = "printf damage | dd of=$pack conv=notrunc";
             app.laptop.host.sh(&format!("for pack in {}/*/*; do {damage}; done", packs.display()));
         }
+        app.refused("backup restore --yes --volume blog_data --as probe", "ctl backup ls --volume blog_data");
+        app.laptop.wait_for_output("status", "failed their check or a restore");
+
         let output = programs::output(&mut app.command("backup verify --output json"));
         let rows: Vec<Value> = serde_json::from_slice(&output.stdout).expect("it prints a list");
         assert_eq!(Vec::from_iter(rows.iter().map(|row| row["error"].is_string())), [true, false, true]);

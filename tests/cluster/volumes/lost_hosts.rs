@@ -2,6 +2,7 @@
 
 mod rehearsals;
 mod site;
+mod splits;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -127,10 +128,7 @@ fn a_host_that_was_replaced_comes_back_with_its_data_and_the_user_chooses() {
             programs::succeed(one.command(&words(command)[1..]).current_dir(&site.root));
         }
         one.expect_rows("monday tuesday");
-        for finding in [cache, data] {
-            let summary = text(&finding, "summary");
-            one.ctl(&words(summary.split('`').nth(1).expect("it names a command"))[1..]);
-        }
+        one.ctl(&words(text(&cache, "summary").split('`').nth(1).expect("it names a command"))[1..]);
         one.wait_for_success("status");
     });
 }
@@ -285,29 +283,6 @@ fn a_second_try_on_the_same_host_takes_the_backup_and_keeps_what_the_first_has_l
         site.restore(&spare, &flags);
         spare.expect_rows("monday");
         spare.wait_for_finding("two-histories");
-    });
-}
-
-#[test]
-fn an_old_manager_that_returns_and_its_successor_name_each_other_until_it_has_left() {
-    with_site(|site| {
-        let [one, two] = site.start_cluster("two");
-        let spare = site.new_server("spare");
-        site.lan.plug(one.host, false);
-        spare.agent.wait_for_success(&format!("cluster init --restore {}", site.destination()));
-
-        site.lan.plug(one.host, true);
-        let advice = text(&spare.wait_for_finding("recovery"), "command");
-        assert_eq!(advice, format!("ssh root@{} ctl cluster leave --force", one.host.address()));
-        wait::until("the old manager knows", TIMEOUT, || {
-            let said = programs::said(&one.try_ctl(&["status"]));
-            if said.contains(&format!("runs at {}", spare.host.address())) { Ok(()) } else { Err(said) }
-        });
-
-        one.agent.run("cluster leave --force");
-        one.join(&spare, "");
-        spare.wait_for_success("status");
-        assert_ne!(two.containers(), "");
     });
 }
 

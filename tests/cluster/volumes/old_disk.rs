@@ -65,9 +65,8 @@ volumes: {data: {driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1s
 
         while_off(app, holder, r#"rm -r "$1"; mv "$1.snapshot" "$1""#);
         expect_rows(app, "monday");
-        let [_, take_copy] = wait_for_warning(app, "has two histories");
+        let [of_copy, take_copy] = wait_for_warning(app, "has two histories");
         let [summary, _] = wait_for_warning(app, "lacks writes that its last backup has");
-        let [of_copy, _] = wait_for_warning(app, "was newer than the volume, and is kept");
         assert!(time_of(&summary) <= time_of(&of_copy), "{summary}\n{of_copy}");
         copied(app, "app_data", 1);
 

@@ -158,7 +158,7 @@ impl Cluster {
             .iter()
             .filter(|(_, data)| data.mark.id != 0)
             .map(|(key, data)| (key.clone(), data.mark.clone()));
-        let trash = Trash { entries: entries.collect(), set_aside: Vec::new() };
+        let trash = Trash { entries: entries.collect(), ..Trash::default() };
         self.protect(ProtectionChange::Trash { node, trash });
         Ok(())
     }

@@ -26,6 +26,8 @@ use crate::snapshot::size;
 /// Characters of a volume's name that stay in a name which is made from it.
 const MAX_STEM: usize = 160;
 const SET_ASIDE: &str = ".kept-";
+/// On a copy that was set aside: until when it has the writes, in milliseconds since 1970.
+pub const COPIED_AT_LABEL: &str = "roadstead.copied-at";
 
 /// How an entry got into the trash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,8 +229,13 @@ impl Volumes {
         None
     }
 
-    /// Keeps live data that another node has taken over as an ordinary volume, and answers its name.
-    pub async fn set_aside(&self, name: &str, mark: Mark) -> Result<String, VolumeError> {
+    /// Keeps data that another node has taken over as an ordinary volume, and answers its name. Only a copy has `copied_at_ms`.
+    pub async fn set_aside(
+        &self,
+        name: &str,
+        mark: Mark,
+        copied_at_ms: Option<u64>,
+    ) -> Result<String, VolumeError> {
         let mut names = (mark.epoch..u64::MAX)
             .map(|epoch| format!("{name:.MAX_STEM$}{SET_ASIDE}{}-{epoch}", mark.id / 1000));
         let kept = names.find(|kept| self.entry(kept).is_err()).unwrap_or_default();
@@ -237,6 +244,7 @@ impl Volumes {
         let labels = self.stored(name).map(|stored| stored.config.labels);
         let mut labels = labels.filter(|labels| labels.contains_key(PREVIEW_LABEL)).unwrap_or_default();
         labels.remove(SLOT_LABEL);
+        labels.extend(copied_at_ms.map(|ms| (COPIED_AT_LABEL.to_owned(), ms.to_string())));
 
         self.rename(name, &kept, None, Some(labels)).await?;
         Ok(kept)

@@ -2,6 +2,7 @@
 
 use controller_core::object::Revision;
 use controller_core::reconcile::{View, restart};
+use controller_core::recovery::hosts;
 use controller_core::{Convergence, DISK_FULL, Desired, Node, Service, State, Task, TaskState, Timestamp};
 use proto::v1;
 
@@ -130,12 +131,21 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
 pub fn node(state: &State, node: &Node) -> v1::Node {
     let description = &node.description;
     let tasks = state.tasks_on_node(&node.id).filter(|task| task.is_wanted()).count();
+
+    // Restored controllers have only the backup's word that it is ready.
+    let is_unheard = node.is_ready() && hosts::is_awaited(state, &node.id);
+    let (status, status_message) = if is_unheard {
+        (v1::node::Status::Unknown, "has not answered since the controllers were restored".to_owned())
+    } else {
+        (states::node_status(node.status), status_message(node))
+    };
+
     v1::Node {
         id: node.id.to_string(),
         version: node.version,
         name: node.name.clone(),
-        status: states::node_status(node.status).into(),
-        status_message: status_message(node),
+        status: status.into(),
+        status_message,
         address: description.address.clone(),
         labels: description.labels.clone().into_iter().chain(node.labels.clone()).collect(),
         capacity: Some(spec::resources_to_wire(description.capacity)),

@@ -19,7 +19,9 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) fn check(report: &mut Report<'_>) {
     let state = report.state;
-    if let Some(Obstacle { summary, command, .. }) = obstacle(state) {
+    if report.observed.other_copy.is_none()
+        && let Some(Obstacle { summary, command, .. }) = obstacle(state)
+    {
         report.add(Finding {
             severity: Severity::Critical,
             summary,
@@ -79,14 +81,16 @@ fn of_hosts(state: &State) -> Option<Obstacle> {
     {
         // By their addresses, since new hosts may have their names.
         let hosts = Vec::from_iter(
-            full.rivals.iter().map(|(name, address)| format!("{} (the old node {name})", host_of(address))),
+            full.rivals
+                .iter()
+                .map(|(name, address)| format!("{} (the old node {name})", hosts::host_of(address))),
         );
         let summary = format!(
             "the old cluster still runs on {}, so data may be written in two places; to end that and keep its volumes, \
              run this for each old host, never for a new one, and then add it again with a new --name",
             text::list(hosts.iter().map(String::as_str))
         );
-        return Some(Obstacle::for_user(summary, hosts::leave_command(host_of(first))));
+        return Some(Obstacle::for_user(summary, hosts::leave_command(first)));
     }
 
     let open = full.filter(|full| !full.is_complete);
@@ -109,7 +113,7 @@ fn of_hosts(state: &State) -> Option<Obstacle> {
             Some(node) => Obstacle::passing(
                 format!(
                     "{summary}, and start no task meanwhile. Start those hosts. If one is lost, do without it with `ctl node rm --force \
-                     NODE`, or replace it"
+                     NODE`, or replace it. The same command finds a host that only has a new address"
                 ),
                 hosts::replace_command(node),
             ),
@@ -123,10 +127,6 @@ fn of_hosts(state: &State) -> Option<Obstacle> {
         node.name
     );
     Some(Obstacle::for_user(summary, hosts::replace_command(node)))
-}
-
-fn host_of(address: &str) -> &str {
-    address.rsplit_once(':').map_or(address, |(host, _port)| host)
 }
 
 fn of_volumes(state: &State) -> Option<Obstacle> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::volumes;
 use crate::event::Event;
+use crate::generation::LATE_RETURNS;
 use crate::ids::NodeId;
 use crate::membership::{controller, node};
 use crate::object::recovery::{FormerNode, Mode};
@@ -49,15 +50,40 @@ fn lost_volumes(state: &State, node_name: &str) -> Vec<Arc<Volume>> {
         .collect()
 }
 
-/// Removes a node with its controller, and remembers it.
-fn give_up(state: &mut State, node: &Node, at: Timestamp) -> Result<Vec<Event>, Refusal> {
-    let former = FormerNode {
+fn describe(state: &State, node: &Node, at: Timestamp) -> FormerNode {
+    FormerNode {
         name: node.name.clone(),
         labels: node.labels.clone(),
         address: node.description.address.clone(),
         was_manager: was_manager(state, &node.name),
         at,
-    };
+    }
+}
+
+/// Removes a node for good. One that a recovery has not heard from is remembered, so that its host is noticed if it returns.
+pub(crate) fn remove(
+    state: &mut State,
+    id: NodeId,
+    force: bool,
+    at: Timestamp,
+) -> Result<Vec<Event>, Refusal> {
+    let mut unheard = None;
+    if is_awaited(state, &id) && state.records(LATE_RETURNS) {
+        unheard = state.node(&id).map(|node| describe(state, node, at));
+    }
+
+    let events = node::remove(state, id, force)?;
+    if let Some(former) = unheard {
+        update_full(state, |full| {
+            full.removed_nodes.insert(id, former);
+        });
+    }
+    Ok(events)
+}
+
+/// Removes a node with its controller, and remembers it.
+fn give_up(state: &mut State, node: &Node, at: Timestamp) -> Result<Vec<Event>, Refusal> {
+    let former = describe(state, node, at);
 
     let mut events = Vec::new();
     if let Some(number) = state.controller_run_by(&node.id).map(|controller| controller.number) {

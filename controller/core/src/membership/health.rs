@@ -26,11 +26,10 @@ pub(crate) fn check(report: &mut Report<'_>) {
                 text::list(stopped.iter().map(String::as_str))
             ),
         };
-        let advice = match state.nodes().any(|node| node.promoted) {
-            true => {
-                "; start the other managers, or if they are lost for good, run `ctl cluster init --force-new-cluster` on one that is left"
-            }
-            false => "",
+        let advice = if report.observed.other_copy.is_none() && state.nodes().any(|node| node.promoted) {
+            "; start the other managers, or if they are lost for good, run `ctl cluster init --force-new-cluster` on one that is left"
+        } else {
+            ""
         };
         report.add(Finding {
             severity: Severity::Critical,
@@ -73,11 +72,17 @@ fn check_outage(report: &mut Report<'_>) {
     let awaited = || state.nodes().filter(|node| node.is_in_outage);
     let Some(since) = awaited().map(|node| node.status_since).min() else { return };
     let names = text::list(awaited().map(|node| node.name.as_str()).collect::<BTreeSet<_>>());
+    let what = if awaited().count() == 1 {
+        "a node fell silent together with others or with the controllers"
+    } else {
+        "many nodes fell silent together"
+    };
+
     report.add(Finding {
         severity: Severity::Critical,
         summary: format!(
-            "many nodes fell silent together: check the network and the controllers' load. Tasks may still run, and are \
-             rescheduled only slowly, after a minute: those of {names}"
+            "{what}: check the network and the controllers' load. Tasks may still run, and are rescheduled only slowly, \
+             after a minute: those of {names}"
         ),
         command: "ctl node ls".to_owned(),
         since: Some(since),
@@ -114,7 +119,19 @@ fn add_down(report: &mut Report<'_>, node: &Node) {
     let has_data = report.state.cluster_volumes().any(|volume| {
         volume.node() == Some(node.id) || volume.copies.get(&node.id).is_some_and(|copy| copy.is_wanted)
     });
-    summary += "; if its host is lost for good, replace it";
+
+    // The old side of a split must not replace hosts, since those may be the other side's by now.
+    let mut command = "ctl node ls".to_owned();
+    if report
+        .observed
+        .other_copy
+        .as_ref()
+        .is_none_or(|other| !other.is_later && !other.nodes.contains(&node.id))
+    {
+        summary += "; if its host is lost for good, replace it";
+        command = crate::recovery::hosts::replace_command(node);
+    }
+
     let severity = match node.availability {
         Availability::Drain if stranded.is_none() && (node.is_manager || has_data) => Severity::Warning,
         Availability::Drain if stranded.is_none() => Severity::Info,
@@ -123,7 +140,7 @@ fn add_down(report: &mut Report<'_>, node: &Node) {
     report.add(Finding {
         severity,
         summary,
-        command: crate::recovery::hosts::replace_command(node),
+        command,
         since: Some(node.status_since),
         ..warning("node-down", "node", name)
     });

@@ -163,6 +163,9 @@ pub struct Trash {
     pub entries: BTreeMap<String, DiskVolume>,
     /// Names of its volumes with writes that a failover left behind.
     pub set_aside: Vec<String>,
+    /// For those that were copies: until when they have the writes. Since generation 21.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub copied_at: BTreeMap<String, Timestamp>,
 }
 
 /// What a volume gets back when it leaves the trash.

@@ -87,8 +87,12 @@ pub struct FullRecovery {
     pub has_taken_over: bool,
     /// The nodes of the backup, and those that have shown since that they joined after it.
     pub known_nodes: BTreeSet<NodeId>,
-    /// The addresses of the old nodes that are connected to another controller of this cluster's identity, by name.
+    /// The addresses of the hosts on which the old cluster still runs, by the names of their nodes.
     pub rivals: BTreeMap<String, String>,
+    /// The nodes that a user has removed before they had answered. They are not taken back, but their hosts may return, and
+    /// then run the old cluster's tasks. Since generation 21.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub removed_nodes: BTreeMap<NodeId, FormerNode>,
     /// After a restore to an earlier state: the stacks that deploy no commit until a user says so.
     pub paused_stacks: BTreeSet<String>,
     /// The same for services that follow a tag, until they leave this revision.

@@ -8,9 +8,9 @@ use container_spec::task::SSH_LABEL;
 
 use super::{awaited, update_recovery};
 use crate::ids::NodeId;
-use crate::object::Node;
 use crate::object::protection::DiskVolume;
 use crate::object::recovery::FormerNode;
+use crate::object::{Cluster, Node};
 use crate::state::State;
 use crate::time::Timestamp;
 
@@ -27,9 +27,14 @@ pub fn replace_command(node: &Node) -> String {
 }
 
 /// The command that ends the old cluster on a host. It names that host, since on a new manager it would erase the new cluster.
-pub(crate) fn leave_command(host: &str) -> String {
-    let host = host.trim_matches(['[', ']']);
-    format!("ssh root@{} ctl cluster leave --force", if is_one_word(host) { host } else { "HOST" })
+pub(crate) fn leave_command(address: &str) -> String {
+    format!("ssh root@{} ctl cluster leave --force", host_of(address))
+}
+
+/// The host of `host:port`, as one word of a command.
+pub(crate) fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _port)| host).trim_matches(['[', ']']);
+    if is_one_word(host) { host } else { "HOST" }
 }
 
 fn is_one_word(text: &str) -> bool {
@@ -64,6 +69,26 @@ pub fn is_former(state: &State, id: &NodeId) -> bool {
     state.protection.replacements.nodes.contains_key(id)
 }
 
+/// Whether a node was removed before the recovery had heard from it.
+#[must_use]
+pub fn was_removed_unheard(state: &State, id: &NodeId) -> bool {
+    super::full(state).is_some_and(|full| full.removed_nodes.contains_key(id))
+}
+
+/// The nodes that the cluster went on without, for as long as their hosts could return. A rehearsal has none, because its
+/// old nodes belong to the real cluster.
+#[must_use]
+pub fn that_may_return(state: &State, now: Timestamp) -> Vec<(&NodeId, &FormerNode)> {
+    if super::is_rehearsal(state) {
+        return Vec::new();
+    }
+
+    let absence = state.cluster().map(Cluster::absence).unwrap_or_default();
+    let removed = super::full(state).into_iter().flat_map(|full| &full.removed_nodes);
+    let all = state.protection.replacements.nodes.iter().chain(removed);
+    all.filter(|(_, former)| !former.address.is_empty() && now.since(former.at) <= absence).collect()
+}
+
 /// Whether a node that the State does not know has joined after the backup. Nodes that were removed before it cannot have
 /// got a certificate since.
 #[must_use]
@@ -92,7 +117,8 @@ pub(crate) fn is_of_abandoned_recovery(state: &State, disk: &DiskVolume) -> bool
 }
 
 /// Whether restored controllers have not heard from a node.
-pub(crate) fn is_awaited(state: &State, id: &NodeId) -> bool {
+#[must_use]
+pub fn is_awaited(state: &State, id: &NodeId) -> bool {
     state.protection.recovery.as_ref().is_some_and(|recovery| recovery.awaited.contains(id))
 }
 

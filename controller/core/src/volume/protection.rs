@@ -3,8 +3,10 @@
 pub mod checks;
 pub(crate) mod future;
 pub(crate) mod health;
+pub(crate) mod kept;
 pub mod places;
 pub mod repositories;
+mod set_aside;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

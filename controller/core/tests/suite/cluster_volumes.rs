@@ -112,6 +112,7 @@ fn advice(on_disk: u64, set_aside: u64, in_trash: u64) -> String {
     let trash = Trash {
         entries: [("db-1".to_owned(), data(in_trash))].into(),
         set_aside: vec![format!("db.kept-{}-{set_aside}", id / 1000)],
+        ..Trash::default()
     };
     for change in [
         ProtectionChange::Inventory { node: n1, inventory: Some(inventory) },

@@ -57,7 +57,7 @@ impl Recoveries for Context {
         }
         let node = v1::LostNode {
             is_manager: hosts::was_manager(&state, &name),
-            ..lost_node(&after, &name, |_| true)
+            ..lost_node(&after, &name, |holder| !hosts::is_awaited(&after, holder))
         };
         Ok(Response::new(v1::ReplaceNodeResponse { node: Some(node) }))
     }

@@ -8,10 +8,11 @@ use super::{failover, is_gone, moves};
 use crate::ids::NodeId;
 use crate::object::Node;
 use crate::object::protection::DiskVolume;
-use crate::object::volume::Volume;
+use crate::object::volume::{LastBackup, Volume};
 use crate::state::State;
 use crate::text;
 use crate::time::Timestamp;
+use crate::volume::protection::kept::{self, Kept};
 use crate::volume::{self, protection};
 
 /// A way to go on.
@@ -75,6 +76,7 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
         .or_else(|| from_copy(state, volume))
         .or_else(|| from_earlier_state(state, volume).filter(|_| is_handover_unconfirmed))
         .or_else(|| from_trash(state, volume, |entry| entry.epoch >= volume.epoch))
+        .or_else(|| from_current_kept(state, volume))
         .or_else(|| from_backup(state, volume))
         .or_else(|| from_earlier_state(state, volume))
         .or_else(|| from_trash(state, volume, |_| true))
@@ -150,16 +152,43 @@ fn on_other_disk(state: &State, volume: &Volume) -> Option<(u64, Remedy)> {
     Some((epoch, advise(format!("node {node} has another state of it"), command)))
 }
 
+/// The latest state of a volume that a node has set aside, with its epoch.
+fn latest_kept<'a>(state: &'a State, volume: &Volume) -> Option<(u64, Kept<'a>)> {
+    let of_volume = kept::all(state).filter(|kept| kept.volume_name() == Some(&volume.name));
+    let with_epochs = of_volume.filter_map(|kept| Some((kept.epoch_of(volume.id)?, kept)));
+    with_epochs.max_by_key(|(epoch, kept)| (*epoch, kept.until(), kept.node))
+}
+
+fn take_kept(volume: &Volume, kept: &Kept<'_>) -> String {
+    format!("ctl volume rename --replace --node {} {} {}", kept.node, kept.name, volume.name)
+}
+
 /// With its epoch.
 fn set_aside(state: &State, volume: &Volume) -> Option<(u64, Remedy)> {
-    let prefix = format!("{}.kept-{}-", volume.name, volume.id / 1000);
-    let nodes = state.protection.trash.iter().filter_map(|(id, trash)| Some((&state.node(id)?.name, trash)));
-    let all = nodes.flat_map(|(node, trash)| trash.set_aside.iter().map(move |kept| (node, kept)));
-    let (epoch, node, kept) = all
-        .filter_map(|(node, kept)| Some((kept.strip_prefix(&prefix)?.parse::<u64>().ok()?, node, kept)))
-        .max()?;
-    let command = format!("ctl volume rename --replace --node {node} {kept} {}", volume.name);
-    Some((epoch, advise(format!("node {node} has kept an earlier state of it"), command)))
+    let (epoch, kept) = latest_kept(state, volume)?;
+    Some((
+        epoch,
+        advise(format!("node {} has kept an earlier state of it", kept.node), take_kept(volume, &kept)),
+    ))
+}
+
+/// Data that no failover or restore has superseded, as on a host that has left the cluster and joined it again.
+fn from_current_kept(state: &State, volume: &Volume) -> Option<Remedy> {
+    let (epoch, kept) = latest_kept(state, volume)?;
+    let backup_of = volume.backups.last.as_ref().map(LastBackup::as_of);
+    if epoch < volume.epoch || backup_of > Some(kept.until()) {
+        return None;
+    }
+
+    let reason = match backup_of {
+        Some(at) => format!(
+            "node {} has kept its data. Take that, unless it has not been in use since before the backup of {}",
+            kept.node,
+            text::time(at)
+        ),
+        None => format!("node {} has kept its data", kept.node),
+    };
+    Some(advise(reason, take_kept(volume, &kept)))
 }
 
 fn from_backup(state: &State, volume: &Volume) -> Option<Remedy> {

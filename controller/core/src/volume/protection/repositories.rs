@@ -8,8 +8,10 @@ use std::sync::Arc;
 
 use super::{backup_of, checks, places};
 use crate::command::protection::{Reading, RepositoryReport};
+use crate::generation::LATE_RETURNS;
 use crate::ids::NodeId;
 use crate::object::protection::{BackupPlace, Destination, Repository};
+use crate::object::volume::{Origin, Pending};
 use crate::state::State;
 use crate::time::Timestamp;
 use crate::volume::cluster::failover;
@@ -120,8 +122,15 @@ pub(crate) fn learn(state: &mut State) {
     }
 }
 
+/// Whether a node is making a new volume from a backup in this repository.
+fn restores_from(state: &State, node: NodeId, location: &str) -> bool {
+    state.volumes().filter(|volume| volume.node() == Some(node)).any(|volume| {
+        matches!(volume.pending(), Some(Pending::Create(Some(Origin::Backup { repository, .. }))) if repository == location)
+    })
+}
+
 /// A node speaks only of the volumes that it has, of the cluster's state and images, and of damage that it has met while
-/// restoring a lost volume.
+/// restoring a lost volume or a new one.
 fn may_report(state: &State, node: NodeId, report: &RepositoryReport) -> bool {
     let (destination, name) = split(&report.repository);
     if report.volume.is_empty() {
@@ -136,10 +145,12 @@ fn may_report(state: &State, node: NodeId, report: &RepositoryReport) -> bool {
         backup_of(state, volume).is_some_and(|it| it.repository(&volume.name) == report.repository);
     let is_earlier =
         places::of_volume(state, volume.id).iter().any(|it| it.repository() == report.repository);
+    let may_restore = failover::is_lost(state, volume)
+        || (state.records(LATE_RETURNS) && restores_from(state, node, &report.repository));
     let is_failed_restore = report.reading == Some(Reading::Damaged)
         && report.id.is_empty()
         && report.deleted.is_empty()
-        && failover::is_lost(state, volume);
+        && may_restore;
     (volume.node() == Some(node) || is_failed_restore) && (is_current || is_earlier)
 }
 

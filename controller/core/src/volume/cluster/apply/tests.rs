@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use container_spec::mount::backup::Backup;
 use data_gate::Permit;
 
 use super::*;
@@ -304,6 +305,58 @@ fn what_an_earlier_failover_has_left_is_no_second_history_of_a_refilled_volume()
     assert_eq!(check_of("db.kept-5-1"), "failover");
     assert_eq!(check_of("db.kept-5-3"), "two-histories");
     assert_eq!(check_of("db.kept-5-9"), "two-histories");
+}
+
+#[test]
+fn of_a_lost_disk_and_its_copy_only_the_disk_is_offered() {
+    let mut fixture = Fixture::new();
+    let Volume { id, epoch, .. } = fixture.db();
+    let kept = format!("db.kept-5-{epoch}");
+    let disk = Trash { set_aside: vec![kept.clone()], ..Trash::default() };
+    let copy = Trash { copied_at: [(kept, Timestamp(3000))].into(), ..disk.clone() };
+    let offers = |state: &State| -> Vec<String> {
+        let findings = crate::health::findings(state, &Observed::default(), NOW).into_iter();
+        findings.filter(|it| it.check == "two-histories").map(|it| it.summary).collect()
+    };
+
+    let protection = fixture.state.protection_mut();
+    protection
+        .replacements
+        .refills
+        .insert("db".into(), Refill { volume_id: id, epoch, at: NOW, data_of: None });
+    protection.trash.insert(fixture.two, copy.into());
+    let [only] = &offers(&fixture.state)[..] else { panic!("the copy is offered") };
+    assert!(only.contains("the writes until 1970-01-01T00:00:03Z"), "{only}");
+
+    fixture.state.protection_mut().trash.insert(fixture.one, disk.into());
+    let [only] = &offers(&fixture.state)[..] else { panic!("one of the two is offered") };
+    assert!(only.contains("go back to that of node one"), "{only}");
+}
+
+#[test]
+fn a_lost_volume_is_offered_the_data_that_a_node_has_kept_and_nobody_is_told_to_remove_that() {
+    let mut fixture = Fixture::new();
+    let mut volume = fixture.db();
+    let kept = format!("db.kept-5-{}", volume.epoch);
+    volume.options.backup = Some(Backup { to: "/nas".into(), ..Backup::default() });
+    fixture.state.put_volume(volume);
+    let backed_up =
+        VolumeNews::BackedUp { id: "b".into(), repository: String::new(), age: Some(Duration::ZERO) };
+    fixture.report(fixture.one, backed_up);
+    fixture.must(Command::RemoveNode { id: fixture.one, force: true, at: NOW });
+
+    let disk = Trash { set_aside: vec![kept.clone()], ..Trash::default() };
+    fixture.state.protection_mut().trash.insert(fixture.two, disk.clone().into());
+    let command = crate::volume::cluster::remedy::remedy(&fixture.state, "db").command;
+    assert_eq!(command, format!("ctl volume rename --replace --node two {kept} db"));
+    for finding in crate::health::findings(&fixture.state, &Observed::default(), NOW) {
+        assert!(!format!("{finding:?}").contains("volume rm"), "{finding:?}");
+    }
+
+    let old_copy = Trash { copied_at: [(kept, Timestamp(3000))].into(), ..disk };
+    fixture.state.protection_mut().trash.insert(fixture.two, old_copy.into());
+    let command = crate::volume::cluster::remedy::remedy(&fixture.state, "db").command;
+    assert_eq!(command, "ctl backup restore --volume db", "the backup is later than that copy");
 }
 
 #[test]
