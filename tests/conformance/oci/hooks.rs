@@ -137,7 +137,8 @@ fn manner() -> Vec<Case> {
             lab.create_refused(&hooked(lab, "true", json!({"createRuntime": [{"path": "bin/true"}]})));
         }),
         case("a hook's timeout must be greater than zero", |lab| {
-            let mut hook = hook(lab, "hook", "");
+            // runc takes 0 as a limit, which a hook that ends at once may beat.
+            let mut hook = hook(lab, "hook", "exec sleep 10");
             hook["timeout"] = json!(0);
             lab.create_refused(&hooked(lab, "true", json!({"createRuntime": [hook]})));
         }),
