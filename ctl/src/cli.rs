@@ -8,6 +8,7 @@ mod absent;
 mod help;
 pub mod shortcuts;
 mod stale;
+mod suggestions;
 #[cfg(test)]
 mod tests;
 
@@ -38,17 +39,50 @@ pub fn parse(line: &[OsString]) -> Result<ArgMatches, clap::Error> {
     if let Some(matches) = parse_run(line) {
         return Ok(matches);
     }
-    let is_help = |error: &clap::Error| {
-        matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
-    };
     match for_parsing().try_get_matches_from(line) {
         Ok(matches) => absent::check(&matches).map(|()| matches),
         Err(error) if is_help(&error) => {
             let help = help::for_help(Cli::command()).try_get_matches_from(line).err();
             Err(help.filter(is_help).unwrap_or(error))
         }
-        Err(error) => Err(error),
+        Err(error) => Err(suggestions::without_harmful(error)),
     }
+}
+
+/// Reads a command line as if `compose` stood before its first word.
+pub fn as_compose(line: &[OsString]) -> Result<(Cli, ArgMatches), clap::Error> {
+    let mut line = line.to_vec();
+    line.insert(line.len().min(1), "compose".into());
+
+    let matches = parse(&line)?;
+    let mut cli = Cli::from_arg_matches(&matches)?;
+    if let Command::Compose(Deferred(args)) = &mut cli.command {
+        args.is_implied = true;
+    }
+    Ok((cli, matches))
+}
+
+/// Reads a command line. One that only Compose's grammar accepts, such as `ctl logs web db` or `ctl -p staging ps`, is read
+/// as `ctl compose ...` if it names a project, or there is one here.
+pub fn read(line: &[OsString]) -> Result<(Cli, ArgMatches), clap::Error> {
+    let error = match parse(line) {
+        Ok(matches) => return Ok((Cli::from_arg_matches(&matches)?, matches)),
+        Err(error) if is_help(&error) => return Err(error),
+        Err(error) => error,
+    };
+
+    let starts_with_project = line.get(1).is_some_and(|word| word == "-p" || word == "-f");
+    match as_compose(line) {
+        Ok(read) if matches!(&read.0.command, Command::Compose(Deferred(args)) if args.has_project()) => {
+            Ok(read)
+        }
+        Err(of_compose) if starts_with_project => Err(of_compose),
+        _ => Err(error),
+    }
+}
+
+fn is_help(error: &clap::Error) -> bool {
+    matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
 }
 
 /// Parses a valid `ctl run` or `ctl container run` with a grammar that has nothing else. Building the other commands takes as
@@ -162,7 +196,9 @@ impl<G: FromArgMatches> Args for Deferred<G> {
 fn fill_group(group: clap::Command) -> clap::Command {
     let add = match group.get_name() {
         "builder" => OnHost::<cmd::builder::Command>::augment_args,
+        "compose" => cmd::project::Args::augment_args,
         "container" => OnHost::<cmd::container::Command>::augment_args,
+        "env" => cmd::env::Args::augment_args,
         "image" => OnHost::<cmd::image::Command>::augment_args,
         "service" => cmd::service::Command::augment_subcommands,
         _ => return group,
@@ -176,6 +212,14 @@ fn fill_group(group: clap::Command) -> clap::Command {
 pub enum Command {
     /// Run a single-node development cluster on this machine until Ctrl-C
     Dev(cmd::dev::Args),
+    /// Build and deploy the project here, and follow its logs
+    Up(Box<cmd::stack::up::Args>),
+    /// Remove the services of the project here; its volumes stay
+    Down(cmd::stack::remove::DownArgs),
+    /// Manage a stack's variables, which every deploy lays over its .env
+    Env(Deferred<cmd::env::Args>),
+    /// Compose's commands for the project here, never for a host's containers
+    Compose(Deferred<cmd::project::Args>),
     /// Build and deploy a Compose file to the cluster (stack deploy)
     Deploy(cmd::stack::deploy::Args),
     /// Manage stacks: applications deployed from Compose files
@@ -225,7 +269,7 @@ pub enum Command {
     Builder(Deferred<OnHost<cmd::builder::Command>>),
     /// Show information, events and disk usage of a host, and remove unused data
     System(OnHost<cmd::system::Command>),
-    /// List containers (container ls)
+    /// List containers, or the tasks of the project here (container ls)
     Ps(Short<cmd::container::ListArgs>),
     /// List images (image ls)
     Images(Short<cmd::image::ListArgs>),

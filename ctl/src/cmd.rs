@@ -12,7 +12,9 @@ pub mod controller;
 pub mod dashboard;
 #[cfg_attr(not(target_os = "linux"), path = "cmd/dev/elsewhere.rs")]
 pub mod dev;
+pub mod env;
 pub mod events;
+mod folder;
 pub mod image;
 pub mod import;
 pub mod info;
@@ -26,6 +28,7 @@ pub mod network;
 pub(crate) mod no_context;
 pub mod node;
 mod program;
+pub mod project;
 mod recovery;
 pub mod registry;
 pub mod route;

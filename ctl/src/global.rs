@@ -3,6 +3,7 @@
 use clap::{Arg, Subcommand};
 
 use crate::output::Format;
+use crate::project_flags::ProjectFlags;
 
 /// The heading of these options in help.
 const HEADING: &str = "Global options";
@@ -26,6 +27,9 @@ pub struct Global {
     /// Set by [`OnHost`]: the node whose agent is meant.
     #[arg(skip)]
     pub node: Option<String>,
+    /// Set by `ctl compose`: the project whose services are meant, and no container of a host.
+    #[arg(skip)]
+    pub project: Option<ProjectFlags>,
 }
 
 impl Global {

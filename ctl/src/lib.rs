@@ -23,6 +23,7 @@ mod dispatch;
 pub mod global;
 pub mod moment;
 pub mod output;
+pub mod project_flags;
 mod signal;
 pub mod telemetry;
 pub mod terminal;
@@ -30,7 +31,7 @@ pub mod terminal;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::CommandFactory;
 pub use ctl_client::{context, error, platform, ssh};
 use tracing::Instrument;
 
@@ -46,8 +47,7 @@ pub fn run() -> ExitCode {
     if let Some(code) = complete::answer(&line) {
         return code;
     }
-    let read = cli::parse(&line).and_then(|matches| Ok((cli::Cli::from_arg_matches(&matches)?, matches)));
-    let (cli, matches) = match read {
+    let (cli, matches) = match cli::read(&line) {
         Ok(read) => read,
         Err(error) => return misread(&line, &error),
     };
@@ -69,7 +69,7 @@ pub fn run() -> ExitCode {
         cmd::trust::refuse_content_trust(&matches)?;
         let telemetry = telemetry::start();
         let span = telemetry::command_span(&name);
-        let outcome = Box::pin(dispatch::run(cli).instrument(span.clone())).await;
+        let outcome = Box::pin(dispatch::run(cli, &line).instrument(span.clone())).await;
         if let Err(error) = &outcome {
             telemetry::record_failure(&span, &error.to_string());
         }
@@ -95,7 +95,9 @@ fn exit_code(kind: error::Kind, command: &str) -> u8 {
     let verb = command.strip_prefix("ctl container ").or(command.strip_prefix("ctl "));
     match (verb, kind) {
         (_, NotExecutable | NoProgram) => kind.exit_code(),
-        (Some("run" | "create" | "exec" | "service run"), _) => Run.exit_code(),
+        (Some("run" | "create" | "exec" | "service run" | "compose run" | "compose exec"), _) => {
+            Run.exit_code()
+        }
         _ => kind.exit_code(),
     }
 }

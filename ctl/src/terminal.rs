@@ -15,6 +15,11 @@ pub fn stdin_is_terminal() -> bool {
     std::io::stdin().is_terminal()
 }
 
+/// Whether somebody types the input and reads the output.
+pub fn is_interactive() -> bool {
+    stdin_is_terminal() && std::io::stdout().is_terminal()
+}
+
 /// Makes sure that there is a terminal if a program's terminal is to get what is typed here. One that only shows what it
 /// writes needs none: many a program writes otherwise to a terminal, and is to do so where nobody sits before one.
 pub fn needed_for(typing: bool) -> Result<(), CommandError> {
@@ -32,12 +37,33 @@ pub fn confirm(question: &str) -> Result<bool, CommandError> {
         return Err(CommandError::new(Kind::Usage, "cannot prompt: standard input is not a terminal")
             .hint("use --force (-f) to skip the confirmation"));
     }
-    let mut stderr = std::io::stderr();
-    // Without a question there is no answer either.
-    let _ = write!(stderr, "{question} [y/N] ").and_then(|()| stderr.flush());
+    Ok(agrees(question, Enter::No))
+}
+
+/// What Enter alone answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Enter {
+    /// For what the user has asked for.
+    Yes,
+    /// For what may be a mistake.
+    No,
+}
+
+/// Asks a question whose answer is yes or no. Without a terminal it is no.
+pub fn agrees(question: &str, enter: Enter) -> bool {
+    let choices = if enter == Enter::Yes { "[Y/n]" } else { "[y/N]" };
+    if prompt(&format!("{question} {choices} ")).is_err() {
+        return false;
+    }
+
     let mut answer = String::new();
-    let read = std::io::stdin().read_line(&mut answer);
-    Ok(read.is_ok() && matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
+    // Ctrl-D is not Enter.
+    let is_answered = std::io::stdin().read_line(&mut answer).is_ok_and(|bytes| bytes > 0);
+    match answer.trim().to_ascii_lowercase().as_str() {
+        "y" | "yes" => true,
+        "" => is_answered && enter == Enter::Yes,
+        _ => false,
+    }
 }
 
 /// Asks the user for a line.

@@ -10,6 +10,7 @@ pub mod reflection;
 pub mod rpc;
 pub mod rules;
 mod spec;
+pub mod variables;
 
 pub use self::rpc::{Reply, Responses, Service, Streaming, routes};
 
@@ -50,6 +51,7 @@ pub mod v1 {
         CreateRegistryTokenResponse,
         DeleteManifestRequest.repository,
         DeployCommitRequest.stack,
+        EnvFile.file,
         ExternalAccountBinding.key_id,
         FollowBranchResponse.branch,
         GetKeysResponse.incarnation,
@@ -58,8 +60,11 @@ pub mod v1 {
         LogInResponse.user,
         LookupRequest.repository,
         RegistryAuth.registry,
+        ServiceEnvironment.service,
         SetIssuerRequest.issuer,
-        SetReceiverRequest.receiver
+        SetReceiverRequest.receiver,
+        Variable.name,
+        VariableUses.needs_files
     );
 
     impl std::fmt::Debug for FileValue {

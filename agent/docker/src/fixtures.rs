@@ -16,6 +16,7 @@ pub(crate) fn container(config: ContainerConfig) -> Container {
     Container {
         id: "c0".repeat(32),
         name: "web".to_owned(),
+        was_signalled: false,
         config,
         image_digest: format!("sha256:{}", "ab".repeat(32)),
         command: Vec::new(),

@@ -40,6 +40,7 @@ mod link;
 pub mod logging;
 pub mod logs;
 mod memory_file;
+mod missing_program;
 pub(crate) mod mounting;
 pub(crate) mod plug;
 pub(crate) mod ports;
@@ -63,6 +64,7 @@ pub mod statistics;
 pub(crate) mod stop;
 pub mod top;
 mod trust;
+pub(crate) mod unheard_stop;
 pub(crate) mod update;
 pub mod usage;
 pub(crate) mod user;
@@ -238,6 +240,8 @@ pub struct Container {
     pub failed_start_code: Option<i32>,
     /// It did not end by itself: its engine was ended with all containers, or the host was restarted.
     pub taken_down: bool,
+    /// This engine has sent it a signal since its last start.
+    pub was_signalled: bool,
     /// What its checks say of it, if it has any and runs.
     pub health: Option<health::Health>,
     /// Its address while it runs.

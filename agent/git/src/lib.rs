@@ -5,6 +5,7 @@
 
 mod checkout;
 mod deploy;
+mod env_file;
 mod failure;
 mod git;
 mod output;
@@ -53,6 +54,7 @@ impl GitApi {
         let commit = request.deploy.get_or_insert_default().commit.get_or_insert_default().id.clone();
         output.write(format!("fetching commit {commit}\n").as_bytes());
         let subject = checkout::prepare(workspace, request, &commit).await?;
+        env_file::add_committed(workspace, request, &commit).await?;
         let job = request.deploy.get_or_insert_default();
         job.commit.get_or_insert_default().subject = subject;
         let controllers: Vec<String> = self.identity.borrow().controllers().cloned().collect();

@@ -202,6 +202,7 @@ mod tests {
         Arc::new(Container {
             id: String::new(),
             name: String::new(),
+            was_signalled: false,
             config: ContainerConfig { ports, task: task.map(str::to_owned), ..ContainerConfig::default() },
             image_digest: String::new(),
             command: Vec::new(),

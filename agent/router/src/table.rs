@@ -11,7 +11,8 @@ mod rate;
 mod route;
 mod users;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -60,6 +61,8 @@ pub(crate) struct Table {
     pub(crate) https_port: Option<u16>,
     pub(crate) timeouts: Timeouts,
     pub(crate) log: Option<Log>,
+    /// The addresses of all tasks that routes lead to.
+    pub(crate) tasks: HashSet<SocketAddr>,
     /// Set when a request finds no task that accepts it.
     pub(crate) has_failed: AtomicBool,
     /// Tells the requests that are held that there is a newer table.
@@ -116,11 +119,12 @@ impl Table {
         });
         Self {
             routes,
+            tasks: task_addresses(config),
             proxies: Proxies::new(config, problems),
             health_path: config.health_path.clone(),
             keys: Keys::new(config, &previous.keys, problems),
             http_challenges: config.http_challenges.clone(),
-            https_port: config.https.first().map(std::net::SocketAddr::port),
+            https_port: config.https.first().map(SocketAddr::port),
             timeouts: config.timeouts,
             log,
             has_failed: AtomicBool::new(false),
@@ -161,4 +165,14 @@ impl Table {
         }
         Found::Nothing
     }
+}
+
+fn task_addresses(config: &Config) -> HashSet<SocketAddr> {
+    let mut addresses = HashSet::new();
+
+    for route in &config.routes {
+        let of_auth = route.forward_auth.iter().flat_map(|auth| &auth.backend);
+        addresses.extend(route.backends.iter().chain(of_auth).flat_map(|backend| &backend.addresses));
+    }
+    addresses
 }

@@ -175,6 +175,14 @@ fn origin(task: &TaskAssignment) -> TaskOrigin {
     TaskOrigin { service_id: task.service_id.clone(), revision: task.revision }
 }
 
+/// A container that is gone or has not run is as good as stopped.
+fn stopped<T>(outcome: Result<T, EngineError>) -> Result<(), String> {
+    match outcome {
+        Ok(_) | Err(EngineError::NoSuchContainer(_) | EngineError::State { .. }) => Ok(()),
+        Err(error) => Err(describe(&error)),
+    }
+}
+
 fn start_failure(error: &EngineError) -> Failure {
     let exit_code = match error {
         EngineError::Start { exit_code, .. } => *exit_code,
@@ -185,6 +193,10 @@ fn start_failure(error: &EngineError) -> Failure {
 
 /// The container's health, with the output of the last check if that failed.
 fn health(known: &agent_engine::container::health::Health) -> Health {
+    if let Some(program) = &known.missing_program {
+        return Health::Unchecked(program.clone());
+    }
+
     let output = known.log.back().map(|last| match last.output.trim() {
         "" => format!("its check exited with code {}", last.exit_code),
         output => output.to_owned(),
@@ -229,13 +241,21 @@ impl World for Containers {
                 out_of_memory: exit.oom_killed,
                 reason: container.error.clone(),
                 taken_down: container.taken_down,
+                was_signalled: container.was_signalled,
                 at_ms: exit.at_ms,
             }),
             (ContainerState::Exited | ContainerState::Restarting, None) => {
                 let at_ms = container.started_at_ms.unwrap_or(container.created_at_ms);
                 let reason = container.error.clone();
                 let taken_down = container.taken_down;
-                Seen::Exited(Ended { code: 255, out_of_memory: false, reason, taken_down, at_ms })
+                Seen::Exited(Ended {
+                    code: 255,
+                    out_of_memory: false,
+                    reason,
+                    taken_down,
+                    was_signalled: false,
+                    at_ms,
+                })
             }
         }
     }
@@ -424,10 +444,11 @@ impl World for Containers {
     }
 
     async fn stop(&self, task_id: &str) -> Result<(), String> {
-        match self.engine.stop(task_id, None).await {
-            Ok(_) | Err(EngineError::NoSuchContainer(_) | EngineError::State { .. }) => Ok(()),
-            Err(error) => Err(describe(&error)),
-        }
+        stopped(self.engine.stop(task_id, None).await)
+    }
+
+    async fn stop_promptly(&self, task_id: &str) -> Result<(), String> {
+        stopped(Box::pin(self.engine.stop_promptly(task_id)).await)
     }
 
     async fn remove(&self, task_id: &str) -> Result<(), String> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use agent_base::now_ms;
 use agent_node::telemetry;
 use agent_task::assignment::Change;
-use agent_task::machine::{self, Action, Desired, Health, Observed, Seen, Task, retry_pause};
+use agent_task::machine::{self, Action, Desired, Observed, Seen, Task, retry_pause};
 use agent_task::overlap;
 use agent_task::ports::{Probe, Watch};
 use agent_task::status::Status;
@@ -329,7 +329,7 @@ impl<W: World> Supervisor<W> {
             waits_for_health: super::stack::waits_for_health(&task, &observed.slot_volumes),
         };
         let action = machine::step(&known, desired, &observed, now_ms());
-        let is_healthy = matches!(observed.container, Seen::Running { health: Health::Good, .. });
+        let is_healthy = matches!(&observed.container, Seen::Running { health, .. } if health.is_ready());
         if action == Action::Wait && is_healthy && entry.kept_running().is_some() {
             self.probe(&task);
         }

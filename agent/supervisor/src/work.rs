@@ -6,12 +6,17 @@ use std::time::Duration;
 use agent_base::now_ms;
 use agent_node::telemetry;
 use agent_task::machine::Action;
-use proto::v1::TaskAssignment;
+use proto::v1::{TaskAssignment, TaskState};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::admission::Admission;
 use super::world::{Failure, World};
+
+/// A task that has not come to run may be a script that initialises a database, and keeps its grace period.
+fn may_stop_promptly(task: &TaskAssignment) -> bool {
+    task.stack.is_some() && task.state() >= TaskState::Running
+}
 
 /// Does one piece of work, in a span that tells whether it failed.
 pub(crate) async fn perform<W: World>(
@@ -33,6 +38,9 @@ pub(crate) async fn perform<W: World>(
         match action {
             Action::Prepare => world.prepare(Arc::clone(&task), cancel.clone()).await.map_err(Failure::from),
             Action::Start => world.start(Arc::clone(&task)).await,
+            Action::Stop if may_stop_promptly(&task) => {
+                world.stop_promptly(&task.task_id).await.map_err(Failure::from)
+            }
             Action::Stop => world.stop(&task.task_id).await.map_err(Failure::from),
             Action::Remove => world.remove(&task.task_id).await.map_err(Failure::from),
             Action::WaitUntil(at_ms) => {

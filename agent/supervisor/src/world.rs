@@ -113,6 +113,11 @@ pub trait World: Send + Sync + 'static {
     /// Stops the container, gently first.
     fn stop(&self, task_id: &str) -> impl Future<Output = Result<(), String>> + Send;
 
+    /// The same, without waiting for a stop signal that the container's first process cannot hear.
+    fn stop_promptly(&self, task_id: &str) -> impl Future<Output = Result<(), String>> + Send {
+        self.stop(task_id)
+    }
+
     /// Removes what is left of it.
     fn remove(&self, task_id: &str) -> impl Future<Output = Result<(), String>> + Send;
 }

@@ -78,6 +78,8 @@ pub struct Ended {
     pub reason: Option<String>,
     /// It did not end by itself: all containers of the node were ended, or the host was restarted.
     pub taken_down: bool,
+    /// Somebody on this node had sent it a signal, as `docker stop` does.
+    pub was_signalled: bool,
     /// When, milliseconds since 1970.
     pub at_ms: u64,
 }
@@ -93,6 +95,15 @@ pub enum Health {
     Failing(String),
     /// Bad, and what its last check said.
     Bad(String),
+    /// Its check cannot find this program. The task runs as one without a check.
+    Unchecked(String),
+}
+
+impl Health {
+    /// Whether the task may get connections.
+    pub fn is_ready(&self) -> bool {
+        matches!(self, Self::Good | Self::Unchecked(_))
+    }
 }
 
 /// The task's container, as seen just now.
@@ -189,7 +200,6 @@ fn hold(task: &Task, state: TaskState, observed: &Observed, now: u64, message: &
 
 /// It runs, and has never been healthy. It gets no connections, and whatever waits for it goes on waiting.
 fn not_healthy_yet(task: &Task, health: &Health, observed: &Observed, now: u64) -> Action {
-    let short = |output: &str| output.chars().take(MAX_CHECK_OUTPUT).collect::<String>();
     let recent = task
         .reported
         .as_ref()
@@ -199,7 +209,7 @@ fn not_healthy_yet(task: &Task, health: &Health, observed: &Observed, now: u64) 
             let error = format!(
                 "unhealthy: {}; it has never been healthy: if it needs more time to start, raise the health \
                  check's start_period",
-                short(output)
+                shorten(output)
             );
             Action::Advance(failure(TaskState::Failed, now, error))
         }
@@ -209,7 +219,7 @@ fn not_healthy_yet(task: &Task, health: &Health, observed: &Observed, now: u64) 
                 TaskState::Starting,
                 observed,
                 now,
-                &format!("not healthy yet: {}", short(output)),
+                &format!("not healthy yet: {}", shorten(output)),
             ) {
                 Action::Advance(status) => Action::Advance(Status { has_check_output: true, ..status }),
                 action => action,
@@ -220,6 +230,18 @@ fn not_healthy_yet(task: &Task, health: &Health, observed: &Observed, now: u64) 
         }
         _ => plain(TaskState::Starting, now, "starting"),
     }
+}
+
+/// A long output keeps its beginning and its end, where a stack trace has its cause.
+fn shorten(output: &str) -> String {
+    let letters: Vec<char> = output.chars().collect();
+    if letters.len() <= MAX_CHECK_OUTPUT {
+        return output.to_owned();
+    }
+
+    let head = String::from_iter(&letters[..MAX_CHECK_OUTPUT / 3]);
+    let tail = String::from_iter(&letters[letters.len() - 2 * MAX_CHECK_OUTPUT / 3..]);
+    format!("{head} … {tail}")
 }
 
 fn has_ended(task: &Task) -> bool {
@@ -259,19 +281,27 @@ fn up(task: &Task, desired: Desired, observed: &Observed, now: u64) -> Action {
             let reason = "its container was lost while it ran; another took its place on this node";
             Action::Advance(failure(TaskState::Failed, now, reason.to_owned()))
         }
-        Seen::Running { health, .. } if *health != Health::Good && task.state < TaskState::Running => {
+        Seen::Running { health, .. } if !health.is_ready() && task.state < TaskState::Running => {
             not_healthy_yet(task, health, observed, now)
         }
         Seen::Running { health: Health::Bad(said), .. } => {
             Action::Advance(failure(TaskState::Failed, now, format!("unhealthy: {said}")))
         }
-        Seen::Running { address, pid, .. } => running(task, observed, *address, *pid, now),
+        Seen::Running { address, pid, health } => running(task, observed, *address, *pid, health, now),
         Seen::Exited(ended) => Action::Advance(own_end(ended)),
     }
 }
 
 /// Reports that it runs, once, and again when its volumes or ports are others.
-fn running(task: &Task, observed: &Observed, address: Option<Ipv4Addr>, pid: u32, now: u64) -> Action {
+fn running(
+    task: &Task,
+    observed: &Observed,
+    address: Option<Ipv4Addr>,
+    pid: u32,
+    health: &Health,
+    now: u64,
+) -> Action {
+    let missing_check_program = if let Health::Unchecked(program) = health { program.as_str() } else { "" };
     let (route_ports, message) = match &observed.ports {
         Ports::Untried => return Action::Wait,
         Ports::None => (None, "running"),
@@ -281,13 +311,16 @@ fn running(task: &Task, observed: &Observed, address: Option<Ipv4Addr>, pid: u32
     let has_said_ports = said.map_or(route_ports.is_none(), |said| {
         said.route_ports.as_ref() == route_ports && (route_ports.is_none() || said.message == message)
     });
-    if task.state >= TaskState::Running && reported_volumes(task) == observed.slot_volumes && has_said_ports {
+    let has_said_check = said.map_or("", |said| &said.missing_check_program) == missing_check_program;
+    let has_said_volumes = reported_volumes(task) == observed.slot_volumes;
+    if task.state >= TaskState::Running && has_said_volumes && has_said_ports && has_said_check {
         return Action::Wait;
     }
     Action::Advance(Status {
         address: address.map(|address| address.to_string()).unwrap_or_default(),
         pid,
         route_ports: route_ports.cloned(),
+        missing_check_program: missing_check_program.to_owned(),
         ..Status::plain(TaskState::Running, now, message)
     })
 }
@@ -345,7 +378,8 @@ fn own_end(ended: &Ended) -> Status {
         return Status { exit_code, ..Status::plain(TaskState::Shutdown, ended.at_ms, message) };
     }
     if ended.code == 0 {
-        return Status { exit_code, ..Status::plain(TaskState::Complete, ended.at_ms, "exited with code 0") };
+        let complete = Status::plain(TaskState::Complete, ended.at_ms, "exited with code 0");
+        return Status { exit_code, was_signalled: ended.was_signalled, ..complete };
     }
     let error = match (&ended.reason, ended.code) {
         (Some(reason), _) => reason.clone(),

@@ -25,6 +25,10 @@ pub struct Status {
     pub slot_volumes: Vec<String>,
     /// Of a running task that routes lead to.
     pub route_ports: Option<RoutePorts>,
+    /// The program that the health check of a running task cannot find.
+    pub missing_check_program: String,
+    /// See [`crate::machine::Ended::was_signalled`].
+    pub was_signalled: bool,
 }
 
 impl Status {
@@ -41,6 +45,8 @@ impl Status {
             pid: 0,
             slot_volumes: Vec::new(),
             route_ports: None,
+            missing_check_program: String::new(),
+            was_signalled: false,
         }
     }
 
@@ -57,6 +63,8 @@ impl Status {
             pid: self.pid,
             slot_volumes: self.slot_volumes.clone(),
             route_ports: self.route_ports.clone(),
+            missing_check_program: self.missing_check_program.clone(),
+            was_signalled: self.was_signalled,
         }
     }
 }

@@ -125,15 +125,18 @@ impl From<ApiError> for Status {
         if code == Code::Internal {
             tracing::error!(%error, "an RPC failed");
         }
-        let mut status = Self::new(code, error.to_string());
-        let reason = match error {
-            ApiError::RoleTooLow { .. } => ErrorReason::RoleTooLow,
-            ApiError::Clone { .. } => ErrorReason::NodeIsClone,
-            _ => return status,
-        };
-        status.metadata_mut().insert("roadstead-reason", MetadataValue::from_static(reason.as_str_name()));
-        status
+        let status = Self::new(code, error.to_string());
+        match error {
+            ApiError::RoleTooLow { .. } => with_reason(status, ErrorReason::RoleTooLow),
+            ApiError::Clone { .. } => with_reason(status, ErrorReason::NodeIsClone),
+            _ => status,
+        }
     }
+}
+
+fn with_reason(mut status: Status, reason: ErrorReason) -> Status {
+    status.metadata_mut().insert("roadstead-reason", MetadataValue::from_static(reason.as_str_name()));
+    status
 }
 
 /// Metadata of a refusal that is in the audit log already.
@@ -171,7 +174,8 @@ fn refused(refusal: &Refusal) -> Status {
         Refusal::Limit(_) | Refusal::NetworkFull { .. } | Refusal::PoolsExhausted { .. } => {
             Status::resource_exhausted(text)
         }
-        Refusal::Stale { .. } | Refusal::StackBusy { .. } => Status::aborted(text),
+        Refusal::Stale { .. } => Status::aborted(text),
+        Refusal::StackBusy { .. } => with_reason(Status::aborted(text), ErrorReason::StackBusy),
         Refusal::NotFound { .. } | Refusal::NoRevision { .. } => Status::not_found(text),
         Refusal::NotAllowed { .. } | Refusal::OverQuota(_) => audited(Status::permission_denied(text)),
         Refusal::TokenUnknown | Refusal::NotAdmitted { .. } => Status::permission_denied(text),

@@ -123,6 +123,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::ChangePreview(change) => preview::apply(state, change),
         Command::ChangeFollow(change) => crate::git::apply::apply(state, change),
         Command::ChangeStartCheck(change) => start_check::apply(state, change),
+        Command::ChangeVariables(change) => crate::variables::apply(state, change),
         Command::ReplaceRoot { root_der, root_key, link_der, at } => {
             root::replace(state, root_der, root_key, link_der, *at)
         }

@@ -402,6 +402,8 @@ pub enum Command {
     ChangeFollow(Box<crate::object::git::Change>),
     /// Schedules the checks that a stack starts from its backup, or takes a step of one.
     ChangeStartCheck(Box<crate::object::start_check::Change>),
+    /// Changes the variables of a stack, or of its previews.
+    ChangeVariables(Box<crate::object::variables::Change>),
     /// Changes the settings or certificates of routes.
     Routing(RoutingChange),
     /// Changes alerts, their receivers or silences.

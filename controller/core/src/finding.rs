@@ -12,7 +12,7 @@ use crate::text::both_ends;
 use crate::time::Timestamp;
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 44] = [
+pub const CHECKS: [&str; 47] = [
     "split",
     "no-leader",
     "recovery",
@@ -33,9 +33,12 @@ pub const CHECKS: [&str; 44] = [
     "git-source",
     "git-run",
     "deploy-failed",
+    "variables",
     "out-of-memory",
     "crash-loop",
     "replicas",
+    "health-check",
+    "exited",
     "autoscale",
     "canary",
     "job-failed",

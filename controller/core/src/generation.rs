@@ -45,9 +45,13 @@ pub const RECOVERY: u32 = 20;
 /// have set aside.
 pub const LATE_RETURNS: u32 = 21;
 
+/// The first generation with variables of stacks, a default domain, `pre_start` steps, and deploys that change nothing but
+/// are recorded.
+pub const VARIABLES: u32 = 22;
+
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command in `command/generation.rs`.
-pub const GENERATION: u32 = 21;
+pub const GENERATION: u32 = 22;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

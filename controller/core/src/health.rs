@@ -32,6 +32,7 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     crate::start_check::health::check(&mut report);
     crate::image::health::check(&mut report);
     crate::git::health::check(&mut report);
+    crate::variables::check(&mut report);
     for (name, error) in &observed.receiver_errors {
         report.add(Finding {
             summary: format!("receiver {name} cannot be reached: {error}"),

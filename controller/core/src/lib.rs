@@ -59,6 +59,7 @@ pub mod state;
 pub mod steering;
 mod text;
 pub mod time;
+pub mod variables;
 pub mod volume;
 
 pub use self::apply::{apply, try_apply};

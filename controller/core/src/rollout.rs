@@ -9,6 +9,7 @@
 
 pub mod first_start;
 pub mod handover;
+mod hopeless;
 pub mod step;
 
 use std::{
@@ -208,7 +209,10 @@ fn verdicts<'a>(
         let timeout = service.spec.update.progress();
         let judged_since = first_start::judged_since(state, stack, service, since);
         let verdict = match convergence(state, service, judged_since, now) {
-            Convergence::Failed { reason, .. } if first_start::may_recover(state, stack, service, since) => {
+            Convergence::Failed { reason, .. }
+                if first_start::may_recover(state, stack, service, since)
+                    && !hopeless::is_hopeless(state, content, service) =>
+            {
                 Convergence::Waiting { message: format!("restarting: {reason}"), until: None }
             }
             verdict => verdict,

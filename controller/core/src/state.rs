@@ -33,6 +33,7 @@ use crate::object::sign_on::SignOn;
 use crate::object::source::Followed;
 use crate::object::start_check::StartCheck;
 use crate::object::trust::Trust;
+use crate::object::variables::Variables;
 use crate::object::{
     AttachedContainer, Cluster, Controller, DataLocation, File, Network, Node, Service, Stack, Task, Token,
     User, Volume,
@@ -74,6 +75,8 @@ pub struct State {
     pub(crate) follows: Table<String, Follow>,
     /// By stack.
     pub(crate) start_checks: Table<String, StartCheck>,
+    /// By [`crate::object::variables::Owner::key`].
+    pub(crate) variables: Table<String, Variables>,
     /// By stack and name.
     pub(crate) locations: Table<(String, String), DataLocation>,
     /// By name; also removed ones whose data nodes have yet to delete.

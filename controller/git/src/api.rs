@@ -31,7 +31,8 @@ impl Git for Context {
         end_pause(self, &caller, &request.stack, true).await?;
         let (head, _) = remote::resolve(self, &source, &source.branch).await?;
         source.branch.clone_from(&head.branch);
-        let warnings = source::add_forge(self, &request, &mut source).await?;
+        let mut warnings = source::add_forge(self, &request, &mut source).await?;
+        warnings.extend(source::shared_env_warning(&source));
         let step = Step::Follow { source: Box::new(source), webhook: webhook::create(&self.ca)? };
         change(self, &caller, &request.stack, step).await?;
         let state = self.store.state();
@@ -56,7 +57,7 @@ impl Git for Context {
     }
 
     async fn sync_stack(&self, request: Request<v1::SyncStackRequest>) -> Reply<v1::SyncStackResponse> {
-        let v1::SyncStackRequest { stack, force, leave_data } = request.get_ref();
+        let v1::SyncStackRequest { stack, force, leave_data, redeploy, of_previews } = request.get_ref();
         let source = &find(&self.store.state(), stack)?.source;
         end_pause(self, &Caller::of(request.extensions())?, stack, *force).await?;
         let (head, _) =
@@ -67,6 +68,10 @@ impl Git for Context {
         }
         if *force {
             change(self, &Caller::of(request.extensions())?, stack, Step::Retry).await?;
+        }
+        if *redeploy {
+            let step = Step::Redeploy { of_previews: *of_previews };
+            change(self, &Caller::of(request.extensions())?, stack, step).await?;
         }
         Ok(Response::new(v1::SyncStackResponse { run: wake(self, stack, &head)? }))
     }
@@ -87,6 +92,7 @@ impl Git for Context {
                     has_previews: follow.source.previews.is_some(),
                     runs: follow.runs.iter().map(|run| shown(&state, name, run)).collect(),
                     problems: self.signals.problems(name),
+                    options: Some(source::options(&state, name, &follow.source)),
                 }
             });
         Ok(Response::new(v1::ListFollowedStacksResponse { stacks: stacks.collect() }))

@@ -81,8 +81,8 @@ impl ClusterStatus for Context {
         &self,
         request: Request<v1::ExplainAddressesRequest>,
     ) -> Reply<v1::ExplainAddressesResponse> {
-        let warnings = addresses::explain(self, &request.into_inner().services.into_iter().collect()).await;
-        Ok(Response::new(v1::ExplainAddressesResponse { warnings }))
+        let services = request.into_inner().services.into_iter().collect();
+        Ok(Response::new(addresses::explain(self, &services).await))
     }
 
     async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Reply<v1::GetCallerResponse> {

@@ -1,4 +1,4 @@
-//! The calls with which users manage services, stacks, secrets and configs.
+//! The calls with which users manage services, stacks, variables, secrets and configs.
 
 pub(crate) mod file;
 pub(crate) mod follow;
@@ -9,4 +9,5 @@ pub mod stack;
 mod start_check;
 pub(crate) mod steer;
 pub mod task;
+mod variables;
 pub mod watch;

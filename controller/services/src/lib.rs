@@ -9,6 +9,7 @@ pub mod leader;
 mod load;
 mod start_check;
 pub mod steering;
+mod variables;
 
 use std::sync::Arc;
 
@@ -60,6 +61,7 @@ pub fn feature(context: &Context) -> Feature {
         services: vec![
             v1::steer_server::service(context.clone()),
             v1::secrets_server::service(context.clone()),
+            v1::variables_server::service(context.clone()),
             v1::load_server::service(context.clone()),
             v1::start_checks_server::service(context.clone()),
             v1::stacks_server::service(stacks.clone()).max_decoding_message_size(MAX_STACK_BYTES),

@@ -11,6 +11,8 @@ const ROUNDS: usize = 100;
 
 fn request(stack: &str, to: To) -> v1::ChangeStackRequest {
     let change = v1::StackChange {
+        variables_version: None,
+        variable_uses: None,
         stack: stack.to_owned(),
         to: Some(to),
         roll_back_volumes: false,

@@ -192,7 +192,7 @@ pub async fn agent(socket: &Path) -> Result<Host, CommandError> {
             format!("cannot reach the agent at {}: {}", socket.display(), root_cause(&error)),
         )
         .hint(if cfg!(target_os = "linux") {
-            "is it running?  `agent` starts it, `ctl dev` a whole cluster; the socket is only for the agent's user, usually root"
+            "is it running?  `systemctl start roadstead-agent` or `agent` starts it, `ctl dev` a whole cluster; the socket is only for the agent's user, usually root"
         } else {
             "agents run on Linux: name a node with --node, or create a context with ssh://HOST"
         })

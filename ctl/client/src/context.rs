@@ -32,6 +32,9 @@ pub struct Context {
     /// Unix socket of the agent on this host, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<PathBuf>,
+    /// Its ssh host is only the way to the cluster, and commands are not about that host's containers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cluster_only: bool,
     /// Used instead of the three files.
     #[serde(skip)]
     pub pem: Option<Box<Pem>>,
@@ -55,6 +58,11 @@ impl std::fmt::Debug for Pem {
 }
 
 impl Context {
+    /// Whether commands without `--node` are about a host's containers.
+    pub fn has_host(&self) -> bool {
+        self.agent.is_some() || !self.is_cluster_only && self.ssh().is_ok_and(|host| host.is_some())
+    }
+
     /// The host that all commands go to through ssh, where that host's own credentials apply.
     ///
     /// # Errors
@@ -185,7 +193,7 @@ impl Config {
             return Err(CommandError::new(Kind::Environment, "ctl does not know any cluster yet")
                 .because(Some(Reason::NoContext))
                 .hint("start one on this machine:  ctl cluster init, or for a try  ctl dev")
-                .hint("or add an existing one:  ctl context create")
+                .hint("or add an existing one:  ctl context connect USER@HOST, or  ctl context create")
                 .hint(HINT));
         }
         self.contexts.get(wanted).ok_or_else(|| {
@@ -197,12 +205,12 @@ impl Config {
         })
     }
 
-    /// The ssh host of the context `name` or of the current context, if there is such a context and it has one.
+    /// The ssh host whose containers are meant in the context `name` or in the current context, if there is one.
     ///
     /// # Errors
     /// As [`Context::ssh`].
     pub fn ssh(&self, name: Option<&str>) -> Result<Option<Destination>, CommandError> {
-        self.select(name).map_or(Ok(None), Context::ssh)
+        self.select(name).ok().filter(|context| !context.is_cluster_only).map_or(Ok(None), Context::ssh)
     }
 
     /// The socket of this host's agent: the one of the context `name` or of the current context; without any
@@ -215,7 +223,8 @@ impl Config {
         }
         self.select(name)?.agent.clone().ok_or_else(|| {
             CommandError::new(Kind::Environment, "the context has no agent socket for this host")
-                .hint("run this on a host with an agent, or name its socket with --agent-socket")
+                .hint("for the containers of a node, add --node NAME; for a project's services, go to its folder")
+                .hint("or run this on a host with an agent, or name its socket with --agent-socket")
                 .because(Some(Reason::NoAgent))
         })
     }

@@ -4,15 +4,21 @@
 mod builder;
 mod commit;
 mod images;
+mod listening;
 mod preview;
 pub(crate) mod project_files;
+mod report;
 mod rollout;
 mod routes;
+mod selection;
 mod sources;
 mod traefik;
+mod variables;
 
 use container_spec::image::familiar;
+use container_spec::task::PRE_START_LABEL;
 use proto::v1::stack_change::To;
+use proto::v1::stack_revision::State;
 use proto::v1::{
     CancelDeployRequest, ChangeStackRequest, GetStackRequest, ListServicesRequest, PlanStackRequest,
     ServiceSpec, StackChange, StackDifference, StackSpec,
@@ -20,14 +26,17 @@ use proto::v1::{
 use tonic::Code;
 
 use self::images::LocalImages;
+pub use self::listening::until_listening;
 pub use self::preview::PreviewOptions;
+pub use self::report::{Report, report};
 pub use self::rollout::Rollout;
 use crate::client::Client;
 use crate::connect::Stacks;
-use crate::error::CommandError;
+use crate::error::{CommandError, Reason};
 use crate::project::Project;
 use crate::service;
 use crate::ship;
+use crate::view::stack::local_name;
 
 /// How a project is deployed.
 #[derive(Debug, Clone, Default)]
@@ -44,6 +53,12 @@ pub struct Options {
     pub preview: PreviewOptions,
     /// What is deployed. `None`: git is asked, if the project is in a repository.
     pub commit: Option<proto::v1::GitCommit>,
+    /// Only these services of the file are deployed, with those that they depend on; none: the whole stack.
+    pub services: Vec<String>,
+    /// Leaves out those that they depend on.
+    pub no_deps: bool,
+    /// Replaces the file's numbers of replicas.
+    pub scale: Vec<(String, u32)>,
 }
 
 /// For which services a registry is asked for the digest of the image's tag.
@@ -69,6 +84,10 @@ pub struct Plan {
     pub volumes: Vec<String>,
     /// Warnings about the files, then the controller's.
     pub warnings: Vec<String>,
+    /// Warnings of a mistake that would do harm. With any, a person should have to say yes.
+    pub risks: Vec<String>,
+    /// It is a deploy by hand of a stack that follows git.
+    pub is_followed: bool,
     stacks: Stacks,
     change: StackChange,
     /// The version of the stack that the plan is for.
@@ -95,7 +114,10 @@ pub async fn plan(client: &Client, project: &Project, options: Options) -> Resul
         plan.change.commit = commit;
     }
     // A variable that is not set may be the cause.
-    planned.inspect_err(|_| project.warnings().iter().for_each(|warning| client.warn(warning)))
+    if planned.as_ref().is_err_and(|error| error.reason != Some(Reason::StackBusy)) {
+        project.warnings().iter().for_each(|warning| client.warn(warning));
+    }
+    planned
 }
 
 /// Plans the return to an earlier revision; without a number, to the one that was deployed before the current one.
@@ -110,6 +132,47 @@ pub async fn plan_rollback(
     Plan::request(client.target.stacks().await?, change).await
 }
 
+/// Plans to give the services the stack's newest variables, and to change nothing else.
+pub async fn plan_variables(client: &Client, stack: &str) -> Result<Plan, CommandError> {
+    Plan::request(client.target.stacks().await?, change(stack, To::Variables(true))).await
+}
+
+/// A deploy that the user has started, and that is still in progress.
+#[derive(Debug)]
+pub struct OwnDeploy {
+    /// What it waits for.
+    pub progress: String,
+    /// It has failed already, or one of its services keeps crashing.
+    pub is_stuck: bool,
+}
+
+/// `None` if the stack has no change in progress, or that is somebody else's.
+pub async fn own_deploy(client: &Client, stack: &str) -> Result<Option<OwnDeploy>, CommandError> {
+    let request = GetStackRequest { stack: stack.to_owned() };
+    let stack =
+        client.target.stacks().await?.get_stack(request).await?.into_inner().stack.unwrap_or_default();
+    let Some(revision) = stack.revisions.last().filter(|_| stack.is_callers_deploy) else { return Ok(None) };
+
+    let is_stuck = revision.state() == State::RollingBack
+        || rollout::failing_services(&stack, revision).next().is_some();
+    Ok(Some(OwnDeploy { progress: stack.progress.clone(), is_stuck }))
+}
+
+/// Ends the user's own deploy, to make way for another. A first deploy leaves its services running, and any other is rolled back.
+pub async fn make_way(client: &Client, stack: &str) -> Result<Option<Rollout>, CommandError> {
+    let mut stacks = client.target.stacks().await?;
+    match stacks.cancel_deploy(CancelDeployRequest { stack: stack.to_owned(), to_replace: true }).await {
+        // It has ended by itself, or is being rolled back.
+        Err(status) if status.code() == Code::FailedPrecondition => {}
+        cancelled => drop(cancelled?),
+    }
+
+    let request = GetStackRequest { stack: stack.to_owned() };
+    let last = stacks.get_stack(request).await?.into_inner().stack.unwrap_or_default().revisions.pop();
+    let rolling_back = last.filter(|last| last.state() == State::RollingBack);
+    Ok(rolling_back.map(|last| Rollout::new(client, stacks, stack.to_owned(), last.number)))
+}
+
 fn change(stack: &str, to: To) -> StackChange {
     StackChange { stack: stack.to_owned(), to: Some(to), ..StackChange::default() }
 }
@@ -117,7 +180,8 @@ fn change(stack: &str, to: To) -> StackChange {
 /// Stops the deploy that is in progress, and starts to roll it back.
 pub async fn cancel(client: &Client, stack: &str) -> Result<Rollout, CommandError> {
     let mut stacks = client.target.stacks().await?;
-    let cancelled = stacks.cancel_deploy(CancelDeployRequest { stack: stack.to_owned() }).await?;
+    let cancelled =
+        stacks.cancel_deploy(CancelDeployRequest { stack: stack.to_owned(), to_replace: false }).await?;
     Ok(Rollout::new(client, stacks, stack.to_owned(), cancelled.get_ref().revision))
 }
 
@@ -134,8 +198,7 @@ pub async fn in_progress(client: &Client, stack: &str) -> Result<Option<Rollout>
     let mut stacks = client.target.stacks().await?;
     let all = stacks.list_stacks(proto::v1::ListStacksRequest::default()).await?.into_inner().stacks;
     let mut revisions = all.iter().filter(|known| known.name == stack).flat_map(|known| &known.revisions);
-    let deploying =
-        revisions.find(|revision| revision.state() == proto::v1::stack_revision::State::Deploying);
+    let deploying = revisions.find(|revision| revision.state() == State::Deploying);
     Ok(deploying.map(|revision| Rollout::new(client, stacks, stack.to_owned(), revision.number)))
 }
 
@@ -166,8 +229,25 @@ impl Plan {
         if change.preview.as_ref().is_some_and(|preview| preview.from_backup) && planned.generation < 20 {
             return Err(too_old("--from-backup"));
         }
+        if matches!(&change.to, Some(To::Deploy(spec)) if spec.is_partial) && planned.generation < 22 {
+            return Err(too_old("deploying single services"));
+        }
+
+        let with_data = planned.differences.iter().filter(|difference| difference.has_data);
+        let with_data: Vec<&str> =
+            with_data.map(|difference| local_name(&change.stack, &difference.name)).collect();
+        let mut risks = Vec::new();
+        if !with_data.is_empty() {
+            risks.push(format!(
+                "this removes a service with data: {}. Its volumes stay",
+                compose::short_list(with_data)
+            ));
+        }
+
         Ok(Self {
             stack: change.stack.clone(),
+            risks,
+            is_followed: false,
             differences: planned.differences,
             volumes: planned.volumes,
             warnings: grouped(&planned.warnings),
@@ -200,16 +280,24 @@ async fn build_and_plan(
     options: &Options,
 ) -> Result<Plan, CommandError> {
     let mut translated = project.translate()?;
-    routes::add(project, &mut translated)?;
+    let deployed = deployed_services(&mut stacks, project.name()).await?;
+    routes::add(project, &mut translated, &deployed)?;
     if traefik::has_labels(&translated) {
         let listed = client.target.control().await?.list_services(ListServicesRequest {}).await?;
         let cluster: Vec<_> = listed.into_inner().services.into_iter().filter_map(|one| one.spec).collect();
         traefik::add(project, &mut translated, &cluster);
     }
+
+    let variable_uses = variables::uses(project, &translated);
+    selection::apply(project, &mut translated, &deployed, options)?;
+    let borrowed = variables::borrowed_secrets(&client.target, project, &translated, &deployed).await?;
+    let of_mounts = variables::mounted_file_warnings(project, &translated);
+
+    let preview_options =
+        preview::with_default_domain(&options.preview, &translated, &project.of_cluster.default_domain);
     let rewritten =
-        project.files.preview().map(|preview| preview::rewrite(&mut translated, preview, &options.preview));
+        project.files.preview().map(|preview| preview::rewrite(&mut translated, preview, &preview_options));
     let preview::Rewritten { request, hosts, notes } = rewritten.unwrap_or_default();
-    let deployed = deployed_services(&mut stacks, project.name()).await?;
     let (of_files, large_folders) = project_files::add(
         &client.target,
         &mut stacks,
@@ -219,9 +307,12 @@ async fn build_and_plan(
         options.dry_run,
     )
     .await?;
-    let warnings = [project.warnings(), &translated.warnings(), &of_files].concat();
+    let warnings =
+        [&project.of_cluster.warnings, project.warnings(), &translated.warnings(), &of_files, &of_mounts]
+            .concat();
     let images =
         images::prepare(client, project, &mut translated, &deployed, &hosts, !options.no_build).await?;
+    tie_steps_to_images(project, &mut translated);
     let mut spec = translated.spec;
     if request.is_some() {
         preview::label(&mut spec);
@@ -233,12 +324,38 @@ async fn build_and_plan(
                 client.frontend.image_credentials(service.spec.as_ref().map_or("", image_of)).await;
         }
     }
-    let mut plan =
-        Plan::request(stacks, StackChange { preview: request, ..change(project.name(), To::Deploy(spec)) })
-            .await?;
+
+    let change = StackChange {
+        preview: request,
+        variables_version: project.of_cluster.variables_version,
+        variable_uses,
+        ..change(project.name(), To::Deploy(spec))
+    };
+    let mut plan = Plan::request(stacks, change).await?;
+    plan.risks.splice(..0, project.of_cluster.risks.iter().cloned().chain(borrowed));
+    plan.is_followed = project.of_cluster.is_followed;
     plan.volumes.extend(notes);
     plan.warnings.splice(..0, warnings);
     Ok(Plan { images, large_folders, ..plan })
+}
+
+/// Has a `pre_start` step run again when its service gets another image, also if the step has an image of its own.
+fn tie_steps_to_images(project: &Project, stack: &mut compose::Translated) {
+    for (key, name) in &stack.names {
+        let Some(service) = project.files.step_of(key).and_then(|service| stack.names.get(service)) else {
+            continue;
+        };
+        let mut specs = stack.spec.services.iter().flat_map(|service| &service.spec);
+        let Some(image) = specs.find(|spec| spec.name == *service).map(|spec| image_of(spec).to_owned())
+        else {
+            continue;
+        };
+
+        let mut specs = stack.spec.services.iter_mut().flat_map(|service| &mut service.spec);
+        if let Some(step) = specs.find(|spec| spec.name == *name && image_of(spec) != image) {
+            step.container.get_or_insert_default().labels.insert(format!("{PRE_START_LABEL}.image"), image);
+        }
+    }
 }
 
 /// The services that a stack has now; none before its first deploy.

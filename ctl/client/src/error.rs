@@ -143,6 +143,7 @@ impl From<Status> for CommandError {
         };
         let error = Self { reason: Reason::of(&status), ..Self::new(kind, status.message()) };
         match status.code() {
+            Code::Aborted if error.reason == Some(Reason::StackBusy) => error,
             Code::Aborted => {
                 error.hint("someone else changed it in the meantime: check its current state and retry")
             }

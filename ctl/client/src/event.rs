@@ -94,4 +94,6 @@ pub struct Progress<'a> {
     pub wanted: u64,
     /// What the controllers are waiting for; may be empty.
     pub message: &'a str,
+    /// Lines to show once and for good: the log of a service that has begun to crash.
+    pub log: &'a [String],
 }

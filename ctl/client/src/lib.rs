@@ -5,6 +5,7 @@
 //! | connect to a cluster or a host | [`Target`]; below it [`context`], [`connect`] and [`ssh`] |
 //! | build an image | [`build::run`] |
 //! | send an image to the nodes, or remove it from them | [`ship`] |
+//! | find the stack of a folder, and load its project | [`project::stack_name`], [`project::load_for_deploy`] |
 //! | deploy a Compose [`Project`], roll back, remove | [`deploy`]: plan, apply, wait |
 //! | keep a stack in step with its sources | [`watch::run`] |
 //! | update a service | [`service::update`] |
@@ -30,7 +31,7 @@ pub mod events;
 pub mod follow;
 pub mod input;
 pub mod platform;
-mod project;
+pub mod project;
 pub mod service;
 pub mod ship;
 pub mod ssh;

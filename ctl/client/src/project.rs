@@ -1,11 +1,14 @@
 //! A Compose project, ready to be deployed. `model` types the keys that the client itself acts on.
 
+mod load;
 pub(crate) mod model;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use compose::{Options, Translated};
 
+use self::load::OfCluster;
+pub use self::load::{By, default_domain, load_for_deploy, stack_name};
 use self::model::Model;
 use crate::error::{CommandError, Kind};
 
@@ -14,17 +17,18 @@ use crate::error::{CommandError, Kind};
 pub struct Project {
     pub(crate) files: compose::Project,
     pub(crate) model: Model,
+    pub(crate) of_cluster: OfCluster,
 }
 
 impl Project {
-    /// Reads the files.
+    /// Reads the files, without asking the cluster for variables.
     ///
     /// # Errors
     /// [`Kind::Invalid`] with the file and line of the mistake.
     pub fn load(options: &Options) -> Result<Self, CommandError> {
         let files = compose::load(options).map_err(|error| invalid(error.to_string()))?;
         let model = Model::of(&files).map_err(|error| invalid(format!("{}: {error}", files.name())))?;
-        Ok(Self { files, model })
+        Ok(Self { files, model, of_cluster: OfCluster::default() })
     }
 
     /// The name of the project, and of its stack.

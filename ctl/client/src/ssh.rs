@@ -96,6 +96,11 @@ impl Destination {
         &self.host
     }
 
+    /// Whether the login is root's, as far as the address says.
+    pub fn is_root(&self) -> bool {
+        self.user.as_deref() == Some("root")
+    }
+
     /// A command that runs its next argument there.
     fn shell(&self) -> Command {
         if self.is_local {

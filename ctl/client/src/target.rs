@@ -7,6 +7,7 @@ use proto::v1::cluster_status_client::ClusterStatusClient;
 use proto::v1::git_client::GitClient;
 use proto::v1::images_client::ImagesClient;
 use proto::v1::trust_client::TrustClient;
+use proto::v1::variables_client::VariablesClient;
 
 use crate::connect::{self, Cluster, Control, Controllers, Host, Node, Stacks, Steer};
 use crate::context::{Config, Context};
@@ -83,6 +84,11 @@ impl Target {
     /// A client for the cluster's stacks.
     pub async fn stacks(&self) -> Result<Stacks, CommandError> {
         Ok(Stacks::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
+    }
+
+    /// A client for the variables of stacks.
+    pub async fn variables(&self) -> Result<VariablesClient, CommandError> {
+        Ok(VariablesClient::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 
     /// A client for the stacks that follow git.

@@ -2,8 +2,11 @@
 
 use std::path::Path;
 
+use container_spec::interpolation::Values as _;
+use container_spec::variables::looks_secret;
+
 use crate::error::{Error, Position};
-use crate::session::Session;
+use crate::session::{FileSecret, Session};
 use crate::variables::{Scope, Variables};
 
 /// A file to read.
@@ -38,11 +41,16 @@ pub(crate) fn read(
             continue;
         }
         let layers = [outer, &[&*found]].concat();
-        let scope = Scope { layers: &layers, at: &at, session };
+        let scope = Scope { layers: &layers, at: &at, session, is_repeatable: false };
         let (name, value) =
             if source.is_raw { raw(&mut rest, &scope) } else { statement(&mut rest, &scope)? };
         if let Some(value) = value {
             session.spend(value.len() + 128, &at)?;
+            if looks_secret(name, &value) {
+                let secret =
+                    FileSecret { file: source.path.to_owned(), name: name.to_owned(), value: value.clone() };
+                session.file_secrets.borrow_mut().insert(secret);
+            }
             found.insert(name.to_owned(), value);
             positions.push((name.to_owned(), at.clone()));
         }

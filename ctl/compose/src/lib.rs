@@ -25,6 +25,7 @@ mod shape;
 mod short;
 mod translate;
 mod units;
+mod uses;
 mod variables;
 mod yaml;
 
@@ -35,9 +36,12 @@ use std::path::{Path, PathBuf};
 pub use error::{Error, Position, short_list};
 pub use extension::json_schema::json_schema;
 pub use extension::reference::keys_reference;
-pub use load::load;
-pub use session::decode;
-pub use translate::{Finding, ProjectMount, SHARED_VOLUME_LABEL, STACK_LABEL, Translated, translate};
+pub use load::{Identity, has_project, identify, load, name_of_directory, read_env_file, starter_file};
+pub use route::with_default_host;
+pub use session::{FileSecret, Pipes, decode};
+pub use translate::{
+    Finding, ProjectMount, SHARED_VOLUME_LABEL, STACK_LABEL, Translated, service_name, translate,
+};
 
 /// Which files to read, and with which variables.
 #[derive(Debug, Clone, Default)]
@@ -60,6 +64,12 @@ pub struct Options {
     pub preview: Option<String>,
     /// A path that leads out of this directory is an error. That explains, and protects nothing: a sandbox has to.
     pub repository: Option<PathBuf>,
+    /// The stack's variables. They win over the env files and over `environment`.
+    pub stack_variables: Vec<proto::v1::Variable>,
+    /// The services that the command line names. Their profiles are active too.
+    pub services: Vec<String>,
+    /// Lets the same options be used twice, although a file is standard input.
+    pub pipes: Pipes,
 }
 
 /// The merged files, with the services of the active profiles and what those use.
@@ -70,6 +80,8 @@ pub struct Project {
     model: node::Node,
     warnings: Vec<String>,
     preview: Option<Preview>,
+    uses: proto::v1::VariableUses,
+    file_secrets: Vec<FileSecret>,
 }
 
 /// How a project was made a preview.
@@ -102,12 +114,32 @@ impl Project {
     /// What `docker compose config --format json` prints, except that `$` is not doubled, services keep all their `x-` keys,
     /// and volumes and the secrets of services keep Roadstead's.
     pub fn to_json(&self) -> serde_json::Value {
-        let mut shown = json::show(&self.model, &schema::PROJECT);
+        let mut shown = json::show(&load::pre_start::without_jobs(&self.model), &schema::PROJECT);
         // Compose leaves the top-level models out of its JSON.
         if let Some(top) = shown.as_object_mut() {
             top.remove("models");
         }
         shown
+    }
+
+    /// The same, with a service for each `pre_start` step.
+    pub fn to_json_with_jobs(&self) -> serde_json::Value {
+        json::show(&self.model, &schema::PROJECT)
+    }
+
+    /// The service whose `pre_start` has made the service `name`.
+    pub fn step_of(&self, name: &str) -> Option<&str> {
+        load::pre_start::step_of(self.model.find(&["services", name])?)
+    }
+
+    /// How it uses variables. Services have the names that they have in the file.
+    pub fn variable_uses(&self) -> &proto::v1::VariableUses {
+        &self.uses
+    }
+
+    /// The values in its env files that look like secrets.
+    pub fn file_secrets(&self) -> &[FileSecret] {
+        &self.file_secrets
     }
 
     /// The value of a secret that comes from a variable. The JSON model leaves it out.

@@ -154,7 +154,7 @@ const SERVICE_KEYS: &[(&str, Shape)] = &[
     ("dns_search", ONE_OR_MORE),
     ("domainname", Text),
     ("entrypoint", COMMAND),
-    ("env_file", Short(short::list, &Set(&ENV_FILE, |file| file.text_of("path").to_owned()))),
+    ("env_file", ENV_FILES),
     ("environment", VARIABLES),
     ("expose", Set(&Scalar, by_value)),
     ("extends", Short(short::extends, &Object(&[("service", Text), ("file", Path)]))),
@@ -198,7 +198,7 @@ const SERVICE_KEYS: &[(&str, Shape)] = &[
     ("restart", Text),
     ("runtime", Text),
     ("scale", Keep(&Int)),
-    ("secrets", Set(&Short(short::secret, &Shown(json::known_extensions, &FILE_USE)), by_target)),
+    ("secrets", SECRET_USES),
     ("security_opt", UNIQUE),
     ("shm_size", Size),
     ("stdin_open", Bool),
@@ -213,7 +213,7 @@ const SERVICE_KEYS: &[(&str, Shape)] = &[
     ("user", Text),
     ("userns_mode", Text),
     ("uts", Text),
-    ("volumes", Set(&Short(short::volume::mount, &MOUNT), by_target)),
+    ("volumes", MOUNTS),
     ("volumes_from", UNIQUE),
     ("working_dir", Text),
 ];
@@ -320,14 +320,28 @@ const HOOK: Shape = Object(&[
 ]);
 
 const START_HOOK: Shape = Object(&[
+    ("cap_add", UNIQUE),
+    ("cap_drop", UNIQUE),
     ("command", COMMAND),
+    ("configs", FILE_USES),
+    ("entrypoint", COMMAND),
+    ("env_file", ENV_FILES),
     ("environment", VARIABLES),
     ("image", Text),
+    ("init", Keep(&Bool)),
+    ("mem_limit", Size),
     ("per_replica", Bool),
     ("privileged", Bool),
+    ("read_only", Bool),
+    ("secrets", SECRET_USES),
     ("user", Text),
+    ("volumes", MOUNTS),
     ("working_dir", Text),
 ]);
+
+const ENV_FILES: Shape = Short(short::list, &Set(&ENV_FILE, |file| file.text_of("path").to_owned()));
+const SECRET_USES: Shape = Set(&Short(short::secret, &Shown(json::known_extensions, &FILE_USE)), by_target);
+const MOUNTS: Shape = Set(&Short(short::volume::mount, &MOUNT), by_target);
 
 const WATCH: Shape = Object(&[
     ("action", Word(&["rebuild", "sync", "restart", "sync+restart", "sync+exec"])),

@@ -5,10 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
+use container_spec::ParseError;
+use proto::variables::ByFile;
 use safe_text::escaped;
 
 use crate::error::{Error, Position};
+use crate::uses::Uses;
 
 /// The largest file that is read.
 const MAX_FILE_BYTES: u64 = 4 << 20;
@@ -16,10 +20,57 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 const MAX_BYTES: usize = 64 << 20;
 const MAX_WARNINGS: usize = 200;
 
+/// What was read from standard input and other pipes, which cannot be read twice. Clones share it.
+#[derive(Clone, Default)]
+pub struct Pipes(Arc<Mutex<BTreeMap<PathBuf, Vec<u8>>>>);
+
+impl Pipes {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        if path != Path::new(STDIN) && path.is_file() {
+            return bytes(path);
+        }
+
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !known.contains_key(path) {
+            known.insert(path.to_owned(), bytes(path)?);
+        }
+        Ok(known.get(path).cloned().unwrap_or_default())
+    }
+}
+
+/// Leaves out the content, which may be secret.
+impl std::fmt::Debug for Pipes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pipes").finish_non_exhaustive()
+    }
+}
+
+/// A value that looks like a secret, and comes from an env file.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FileSecret {
+    /// The absolute path of the file.
+    pub file: PathBuf,
+    /// The variable.
+    pub name: String,
+    /// Its value.
+    pub value: String,
+}
+
+impl std::fmt::Debug for FileSecret {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FileSecret").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
 pub(crate) struct Session {
     pub(crate) working_dir: PathBuf,
     /// See [`crate::Options::repository`].
     pub(crate) repository: Option<PathBuf>,
+    pub(crate) pipes: Pipes,
+    /// See [`crate::Options::stack_variables`].
+    pub(crate) stack_variables: ByFile,
+    pub(crate) uses: RefCell<Uses>,
+    pub(crate) file_secrets: RefCell<BTreeSet<FileSecret>>,
     home: Option<PathBuf>,
     spent: Cell<usize>,
     warnings: RefCell<BTreeSet<(Position, String)>>,
@@ -32,6 +83,10 @@ impl Session {
         Self {
             working_dir,
             repository: None,
+            pipes: Pipes::default(),
+            stack_variables: ByFile::new(),
+            uses: RefCell::default(),
+            file_secrets: RefCell::default(),
             home,
             spent: Cell::new(0),
             warnings: RefCell::default(),
@@ -40,14 +95,20 @@ impl Session {
     }
 
     pub(crate) fn spend(&self, bytes: usize, at: &Position) -> Result<(), Error> {
+        self.try_spend(bytes).map_err(|error| at.error(error.to_string()))
+    }
+
+    pub(crate) fn try_spend(&self, bytes: usize) -> Result<(), ParseError> {
         self.spent.set(self.spent.get().saturating_add(bytes));
-        match self.spent.get() > MAX_BYTES {
-            true => Err(at.error(format!(
-                "the project expands to more than {} MiB; use fewer aliases, includes or port ranges",
-                MAX_BYTES >> 20
-            ))),
-            false => Ok(()),
+
+        if self.spent.get() > MAX_BYTES {
+            let most = MAX_BYTES >> 20;
+            return Err(format!(
+                "the project expands to more than {most} MiB; use fewer aliases, includes or port ranges"
+            )
+            .into());
         }
+        Ok(())
     }
 
     pub(crate) fn warn(&self, at: &Position, message: impl Into<String>) {
@@ -81,7 +142,7 @@ impl Session {
     pub(crate) fn read(&self, path: &Path, named_at: Option<&Position>) -> Result<(String, Position), Error> {
         self.check_inside(path, named_at)?;
         let name = path.strip_prefix(&self.working_dir).unwrap_or(path).to_string_lossy();
-        let text = bytes(path).and_then(|bytes| decode(&bytes)).map_err(|error| {
+        let text = self.pipes.read(path).and_then(|bytes| decode(&bytes)).map_err(|error| {
             let message = format!("cannot read {}: {error}", path.display());
             named_at.map_or_else(|| Error::new(&message), |at| at.error(&message))
         })?;

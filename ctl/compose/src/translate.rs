@@ -187,15 +187,21 @@ pub fn translate(project: &Project) -> Result<Translated, Error> {
         .entries_of("networks")
         .filter(|(_, network)| network.text_of("driver") != "overlay" && network.get("attachable").is_none());
     let bridge_networks = bridges.map(|(name, _)| stack.name_of("networks", name)).collect();
-    let spec = StackSpec { services, networks, files, bridge_networks, folders: Vec::new() };
+    let spec =
+        StackSpec { services, networks, files, bridge_networks, folders: Vec::new(), is_partial: false };
     Ok(Translated { spec, names: stack.names, findings: report.take().into_iter().collect(), project_mounts })
+}
+
+/// The name in the cluster of the service that a stack's file calls `key`.
+pub fn service_name(stack: &str, key: &str) -> String {
+    let name = format!("{stack}_{key}").to_lowercase().replace('.', "-");
+    name.trim_end_matches(['-', '_']).to_owned()
 }
 
 fn names(project: &Project) -> Result<BTreeMap<String, String>, Error> {
     let mut names = BTreeMap::<String, String>::new();
     for (own, service) in project.model.entries_of("services") {
-        let name = format!("{}_{own}", project.name).to_lowercase().replace('.', "-");
-        let name = name.trim_end_matches(['-', '_']);
+        let name = service_name(&project.name, own);
         let wrong =
             |why: String| service.at.error(format!("services.{own}: its name in the cluster, {name}, {why}"));
         if name.len() > 63 {
@@ -203,10 +209,10 @@ fn names(project: &Project) -> Result<BTreeMap<String, String>, Error> {
                 "is longer than 63 characters; shorten the project's or the service's name".into(),
             ));
         }
-        if let Some((other, _)) = names.iter().find(|(_, taken)| *taken == name) {
+        if let Some((other, _)) = names.iter().find(|(_, taken)| **taken == name) {
             return Err(wrong(format!("is also that of {other}; rename one of them")));
         }
-        names.insert(own.clone(), name.to_owned());
+        names.insert(own.clone(), name);
     }
     Ok(names)
 }

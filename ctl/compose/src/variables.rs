@@ -1,6 +1,9 @@
-//! Interpolation: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME:+other}`, `${NAME:?message}` and `$$`.
+//! Replaces the variables in Compose files, and notes what each is used for.
 
 use std::collections::BTreeMap;
+
+use container_spec::ParseError;
+use container_spec::interpolation::{self, Values};
 
 use crate::error::{Error, Position};
 use crate::node::{Node, Value};
@@ -8,109 +11,113 @@ use crate::session::Session;
 
 pub(crate) type Variables = BTreeMap<String, String>;
 
-const MAX_DEPTH: usize = 32;
-
-/// Replaces variables in all strings below `node`, but not in keys.
-pub(crate) fn interpolate(node: &mut Node, variables: &Variables, session: &Session) -> Result<(), Error> {
-    if let Value::Text(text) = &mut node.value {
-        *text = Scope { layers: &[variables], at: &node.at, session }.expand(text)?;
-    }
-    node.children_mut().into_iter().try_for_each(|child| interpolate(child, variables, session))
-}
-
 /// The variables that one string sees.
+#[derive(Clone, Copy)]
 pub(crate) struct Scope<'a> {
     /// The first that has a name wins.
     pub(crate) layers: &'a [&'a Variables],
     pub(crate) at: &'a Position,
     pub(crate) session: &'a Session,
+    /// The string can be expanded again without the files, as the values of `environment` can.
+    pub(crate) is_repeatable: bool,
 }
 
 impl Scope<'_> {
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn expand(&self, text: &str) -> Result<String, Error> {
+        interpolation::expand(text, self).map_err(|error| self.at.error(error.to_string()))
+    }
+}
+
+impl Values for Scope<'_> {
+    fn get(&self, name: &str) -> Option<&str> {
+        if !self.is_repeatable {
+            self.session.uses.borrow_mut().note_needs_files(name);
+        }
         self.layers.iter().find_map(|layer| layer.get(name)).map(String::as_str)
     }
 
-    pub(crate) fn expand(&self, text: &str) -> Result<String, Error> {
-        self.nested(text, 0)
+    fn note_unset(&self, name: &str) {
+        self.session.warn_unset(self.at, name);
     }
 
-    fn nested(&self, mut rest: &str, depth: usize) -> Result<String, Error> {
-        if depth > MAX_DEPTH {
-            return Err(self.at.error(format!("variables are nested more than {MAX_DEPTH} levels deep")));
-        }
-        let mut result = String::new();
-        while let Some((before, after)) = rest.split_once('$') {
-            result.push_str(before);
-            let (value, tail) = if let Some(tail) = after.strip_prefix('$') {
-                ("$".to_owned(), tail)
-            } else if let Some(inner) = after.strip_prefix('{') {
-                let end = closing(inner).ok_or_else(|| self.invalid())?;
-                (self.braced(&inner[..end], depth)?, &inner[end + 1..])
+    fn reserve(&self, bytes: usize) -> Result<(), ParseError> {
+        self.session.try_spend(bytes)
+    }
+}
+
+/// Replaces variables in all strings of a file, but not in keys.
+pub(crate) struct Interpolator<'a> {
+    pub(crate) variables: &'a Variables,
+    pub(crate) session: &'a Session,
+}
+
+impl Interpolator<'_> {
+    pub(crate) fn document(&self, document: &mut Node) -> Result<(), Error> {
+        let Value::Map(sections) = &mut document.value else { return self.all(document, false) };
+
+        for (key, section) in sections {
+            if key == "services" && matches!(section.value, Value::Map(_)) {
+                section.children_mut().into_iter().try_for_each(|service| self.service(service))?;
             } else {
-                match split_name(after) {
-                    ("", tail) => ("$".to_owned(), tail),
-                    (name, tail) => (self.value(name), tail),
-                }
-            };
-            self.session.spend(value.len(), self.at)?;
-            result.push_str(&value);
-            rest = tail;
-        }
-        Ok(result + rest)
-    }
-
-    fn value(&self, name: &str) -> String {
-        let value = self.get(name);
-        if value.is_none() {
-            self.session.warn_unset(self.at, name);
-        }
-        value.unwrap_or_default().to_owned()
-    }
-
-    fn braced(&self, inner: &str, depth: usize) -> Result<String, Error> {
-        let (name, rest) = split_name(inner);
-        if name.is_empty() {
-            return Err(self.invalid());
-        }
-        if rest.is_empty() {
-            return Ok(self.value(name));
-        }
-        let value = self.get(name).filter(|value| !value.is_empty() || !rest.starts_with(':'));
-        match (rest.strip_prefix(':').unwrap_or(rest).split_at_checked(1), value) {
-            (Some(("-" | "?", _)), Some(value)) => Ok(value.to_owned()),
-            (Some(("-", word)), None) | (Some(("+", word)), Some(_)) => self.nested(word, depth + 1),
-            (Some(("+", _)), None) => Ok(String::new()),
-            (Some(("?", word)), None) => {
-                let word = if word.is_empty() { "set it in the environment or in .env" } else { word };
-                let hint = self.nested(word, depth + 1)?;
-                Err(self.at.error(format!("the required variable {name} has no value: {hint}")))
+                // An extension only holds anchors, which count where they are used.
+                self.all(section, key.starts_with("x-"))?;
             }
-            _ => Err(self.invalid()),
         }
+        Ok(())
     }
 
-    /// Does not show the string, which may be a password.
-    fn invalid(&self) -> Error {
-        self.at.error("invalid variable: write ${NAME} or ${NAME:-default}, or $$ for a literal $")
-    }
-}
+    pub(crate) fn service(&self, service: &mut Node) -> Result<(), Error> {
+        let Value::Map(keys) = &mut service.value else { return self.all(service, false) };
 
-fn split_name(text: &str) -> (&str, &str) {
-    match text.starts_with(|first: char| first.is_ascii_digit()) {
-        true => ("", text),
-        false => {
-            text.split_at(text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len()))
+        for (key, node) in keys {
+            match (key.as_str(), &mut node.value) {
+                ("environment", Value::Map(entries)) => {
+                    entries.iter_mut().try_for_each(|(name, entry)| self.map_entry(name, entry))?;
+                }
+                ("environment", Value::List(entries)) => {
+                    entries.iter_mut().try_for_each(|entry| self.list_entry(entry))?;
+                }
+                ("pre_start", Value::List(steps)) => {
+                    steps.iter_mut().try_for_each(|step| self.service(step))?
+                }
+                _ => self.all(node, false)?,
+            }
         }
+        Ok(())
     }
-}
 
-/// The index of the brace that closes a variable; the last one if braces do not pair up.
-fn closing(text: &str) -> Option<usize> {
-    let mut open = 1_usize;
-    let paired = text.bytes().position(|byte| {
-        open = open + usize::from(byte == b'{') - usize::from(byte == b'}');
-        open == 0
-    });
-    paired.or_else(|| text.rfind('}'))
+    /// `NAME: value` under `environment`.
+    fn map_entry(&self, name: &str, entry: &mut Node) -> Result<(), Error> {
+        let Some(written) = entry.text().map(str::to_owned) else { return self.all(entry, false) };
+
+        self.all(entry, true)?;
+        self.note_entry(entry, name, entry.text().unwrap_or_default(), &written);
+        Ok(())
+    }
+
+    /// `- NAME=value` under `environment`.
+    fn list_entry(&self, entry: &mut Node) -> Result<(), Error> {
+        let text = entry.text().unwrap_or_default().to_owned();
+        let Some((name, written)) = text.split_once('=').filter(|(name, _)| !name.contains('$')) else {
+            return self.all(entry, false);
+        };
+
+        self.all(entry, true)?;
+        let value = entry.text().and_then(|text| text.split_once('=')).unwrap_or_default().1;
+        self.note_entry(entry, name, value, written);
+        Ok(())
+    }
+
+    fn note_entry(&self, entry: &Node, name: &str, value: &str, written: &str) {
+        self.session.uses.borrow_mut().note_entry(&entry.at, name, value, written, self.variables);
+    }
+
+    fn all(&self, node: &mut Node, is_repeatable: bool) -> Result<(), Error> {
+        if let Value::Text(text) = &mut node.value {
+            let scope =
+                Scope { layers: &[self.variables], at: &node.at, session: self.session, is_repeatable };
+            *text = scope.expand(text)?;
+        }
+        node.children_mut().into_iter().try_for_each(|child| self.all(child, is_repeatable))
+    }
 }

@@ -26,9 +26,14 @@ const ABSENT: &[Absent] = &[
         instead: "to freeze a container in memory:  ctl pause CONTAINER",
     },
     Absent {
-        names: &["compose"],
-        reason: "`ctl deploy` runs a Compose file on the cluster, and Docker's own compose runs it on this host",
-        instead: "DOCKER_HOST=unix:///run/roadstead/docker.sock docker compose up",
+        names: &["compose build", "compose create", "compose pull", "compose push", "compose watch"],
+        reason: "`ctl up` builds the images, and brings them to the nodes that need them",
+        instead: "ctl up -d;  for newer images of the same tags, add --pull always;  to keep files in step:  ctl up --watch",
+    },
+    Absent {
+        names: &["compose start", "compose stop"],
+        reason: "the cluster keeps a service's replicas running, so a service is stopped by their number",
+        instead: "to stop one:  ctl service scale STACK_SERVICE=0;  to start it:  ctl service scale STACK_SERVICE=1",
     },
     Absent {
         names: &["manifest"],

@@ -10,7 +10,8 @@ use clap::Command;
 use clap::builder::StyledStr;
 
 /// The headings of `ctl --help` with their commands. Verbs of `container` and `image` may stand here without their group.
-const GROUPS: [(&str, &[&str]); 8] = [
+const GROUPS: [(&str, &[&str]); 9] = [
+    ("In a project's folder", &["up", "down", "env", "compose"]),
     ("Run containers", &["run", "exec", "ps", "logs", "start", "stop", "rm", "cp", "inspect", "container"]),
     (
         "Images and builds",
@@ -47,6 +48,9 @@ fn template(grammar: &Command) -> StyledStr {
         }
     }
     let _ = write!(text, "\n{header}Options:{header:#}\n{{options}}\n\n");
+    text.push_str(
+        "In a project's folder, ps, logs, exec, run, restart, cp and port-forward take its services.\n",
+    );
     text.push_str(
         "All commands of `ctl container` and `ctl image` also work without that word: `ctl kill web`.\n",
     );

@@ -262,7 +262,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         }
         Command::Token { role, ttl } => {
             let join = match role.as_str() {
-                "agent" => "agent --join HOST:PORT --token ...",
+                "agent" => "ctl cluster join --token TOKEN HOST:PORT",
                 _ => "controller join --data-dir DIR --token ... HOST:PORT",
             };
             let request = CreateJoinTokenRequest { role, ttl_seconds: ttl };

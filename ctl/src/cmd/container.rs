@@ -43,7 +43,10 @@ use crate::output::flag::WithOutputFlag;
 
 pub(super) use options::refused;
 
+pub use copy::Args as CopyArgs;
 pub use events::Args as EventsArgs;
+pub use exec::Args as ExecArgs;
+pub use forward::Args as ForwardArgs;
 pub use list::Args as ListArgs;
 pub use top::Args as TopArgs;
 
@@ -111,29 +114,42 @@ pub enum Command {
 }
 
 impl Command {
-    /// The one container it is about, if it is one, for which a task of the cluster may stand.
+    /// The one container that it is about, for which a task or a service of the cluster may stand.
     fn container(&mut self) -> Option<&mut String> {
         Some(match self {
-            Self::Exec(args) => args.container.first_mut()?,
             Self::Attach(args) => &mut args.container,
             Self::Logs(args) => &mut args.container,
             Self::Top(args) => &mut args.container,
             Self::Port(args) => &mut args.container,
-            Self::PortForward(args) => &mut args.container,
             Self::Diff(args) => &mut args.container,
             Self::Export(args) => &mut args.0.container,
-            Self::Inspect(args) => args.containers.one()?,
             _ => return None,
         })
+    }
+
+    /// The names that it is given, if Compose has a verb like it that acts on whole services.
+    pub(super) fn names(&self) -> &[String] {
+        match self {
+            Self::Logs(args) => std::slice::from_ref(&args.container),
+            Self::Restart(args) | Self::Stop(args) => &args.containers.containers,
+            Self::Start(args) => &args.containers.containers,
+            Self::Run(args) => args.image(),
+            _ => &[],
+        }
     }
 }
 
 /// Performs the command.
 pub async fn run(global: &Global, mut command: Command) -> Result<ExitCode, CommandError> {
-    let located = match command.container() {
-        Some(name) => Some(locate::task(global, name).await?),
-        None => None,
-    };
+    let mut located = None;
+    if let Some(name) = command.container() {
+        located = Some(locate::task(global, name, None).await?.global);
+    } else if let Command::Inspect(args) = &mut command
+        && let Some(name) = args.containers.one()
+    {
+        located = Some(locate::to_inspect(global, name).await?);
+    }
+
     let global = located.as_ref().unwrap_or(global);
     let outcome = match command {
         Command::Run(args) => Box::pin(run::run(global, *args)).await,
@@ -178,7 +194,7 @@ pub(super) async fn inspect_one(
     size: bool,
 ) -> Result<serde_json::Value, CommandError> {
     let mut name = name.to_owned();
-    let global = locate::task(global, &mut name).await?;
+    let global = locate::to_inspect(global, &mut name).await?;
     inspect::one(&mut super::agent(&global).await?, name, size).await
 }
 

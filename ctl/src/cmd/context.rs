@@ -1,6 +1,7 @@
-//! `ctl context`: the clusters that this user knows, in the context file. Only `login` talks to one.
+//! `ctl context`: the clusters that this user knows, in the context file. Only `connect` and `login` talk to one.
 
 pub(super) mod archive;
+mod connect;
 pub(super) mod login;
 
 use std::path::{Path, PathBuf};
@@ -21,6 +22,8 @@ use crate::ssh::{self, Destination};
 /// Manage contexts, which select the cluster that ctl connects to
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// Get access to a cluster through ssh to one of its managers, and make that the current context
+    Connect(connect::Args),
     /// Create a context for a cluster; the first one becomes the current context
     Create(CreateArgs),
     /// Log in to a cluster by single sign-on, as a person or as a CI job, and make it the current context
@@ -184,7 +187,7 @@ fn read_bundle(bundle: &Path) -> Result<Context, CommandError> {
     for file in [&root, &cert, &key] {
         std::fs::File::open(file).map_err(|error| unreadable(file, &error))?;
     }
-    Ok(Context { controllers, root, cert, key, agent: None, pem: None })
+    Ok(Context { controllers, root, cert, key, ..Context::default() })
 }
 
 fn unreadable(file: &Path, error: &std::io::Error) -> CommandError {
@@ -242,6 +245,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
     let in_use = global.context.clone().unwrap_or_else(|| config.current.clone());
     match command {
         Command::Login(args) => Box::pin(login::log_in(&config, &in_use, args)).await?,
+        Command::Connect(args) => Box::pin(connect::run(&config, args)).await?,
         Command::Logout => login::log_out(global).await?,
         Command::DockerEnv => {
             let host = match config.ssh(global.context.as_deref())?.filter(|_| global.agent_socket.is_none())

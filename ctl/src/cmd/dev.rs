@@ -153,6 +153,7 @@ async fn bring_up(
         key: layout.admin("key.pem"),
         agent: Some(layout.agent_socket()),
         pem: None,
+        is_cluster_only: false,
     };
     let mut control = wait_for_controller(&context, controller, deadline).await?;
     let token = match layout.joined() {

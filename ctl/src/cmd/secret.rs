@@ -8,7 +8,7 @@ use ctl_client::input;
 use proto::v1::secrets_client::SecretsClient;
 use proto::v1::{
     CreateFileRequest, FileKind, FileValue, GetFileRequest, ListFilesRequest, RemoveFileRequest,
-    UpdateFileRequest,
+    UpdateFileRequest, UpdateFileResponse,
 };
 
 use super::container::options::refused::{OfFile, OfInspect, Refused};
@@ -42,6 +42,14 @@ pub enum Command {
         name: String,
         /// File containing the new value, or "-" for standard input
         file: Option<PathBuf>,
+    },
+    /// Return a secret to an earlier value, as a new version; services that use its latest version are updated
+    Rollback {
+        /// Version to return to (default: the one before the latest)
+        #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u64).range(1..))]
+        to: Option<u64>,
+        /// Name of the secret
+        name: String,
     },
     /// Remove secrets that no service uses
     #[command(visible_alias = "remove")]
@@ -132,15 +140,18 @@ pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<Ex
             let value = file.map(|file| read(kind, &file)).transpose()?;
             let labels_add = label_add.into_iter().collect();
             let labels_remove = label_rm;
-            let request =
-                UpdateFileRequest { kind: number, name, version: 0, labels_add, labels_remove, value };
-            let answer = client.update_file(request).await?.into_inner();
-            let newest = answer.file.and_then(|file| file.versions.last().cloned()).unwrap_or_default();
-            output::line(&newest.number.to_string());
-            for service in answer.updated {
-                output::note(&format!("updates service {service}; see  ctl service ps {service}"));
-            }
+            let request = UpdateFileRequest {
+                kind: number,
+                name,
+                version: 0,
+                labels_add,
+                labels_remove,
+                value,
+                from_version: 0,
+            };
+            show_update(&client.update_file(request).await?.into_inner());
         }
+        Command::Rollback { to, name } => roll_back(&mut client, number, name, to).await?,
         Command::Rm { names } => {
             for name in names {
                 client.remove_file(RemoveFileRequest { kind: number, name: name.clone() }).await?;
@@ -149,6 +160,52 @@ pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<Ex
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn roll_back(
+    client: &mut Client,
+    kind: i32,
+    name: String,
+    to: Option<u64>,
+) -> Result<(), CommandError> {
+    let request = GetFileRequest { kind, name: name.clone(), number: 0 };
+    let file = client.get_file(request).await?.into_inner().file.unwrap_or_default();
+    let Some(from_version) = to.or(file.versions.iter().nth_back(1).map(|version| version.number)) else {
+        return Err(CommandError::new(Kind::Conflict, format!("{name} has no earlier version")));
+    };
+
+    let request = UpdateFileRequest {
+        kind,
+        name: name.clone(),
+        version: file.version,
+        from_version,
+        ..UpdateFileRequest::default()
+    };
+    let answer = client.update_file(request).await?.into_inner();
+    if answer.file.as_ref().is_some_and(|after| after.versions.last() == file.versions.last()) {
+        return Err(CommandError::new(Kind::Conflict, format!("{name} was not changed")).hint(format!(
+            "either version {from_version} has its current value, or the controllers are too old for this"
+        )));
+    }
+
+    show_update(&answer);
+    Ok(())
+}
+
+/// Prints the newest version's number, and says who gets it when.
+fn show_update(answer: &UpdateFileResponse) {
+    let file = answer.file.clone().unwrap_or_default();
+    output::line(&file.versions.last().map_or(0, |version| version.number).to_string());
+
+    for service in &answer.updated {
+        output::note(&format!("updates service {service}; see  ctl service ps {service}"));
+    }
+    for stack in &file.env_file_of {
+        output::note(&format!(
+            "stack {stack} reads it as its whole .env, at its next run; to run now:  ctl stack sync --force {stack}"
+        ));
+        output::note(&format!("  to change one variable, use  ctl env set -p {stack} NAME=VALUE"));
+    }
 }
 
 async fn inspect(client: &mut Client, kind: i32, asked: &str) -> Result<FileRow, CommandError> {

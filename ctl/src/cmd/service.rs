@@ -17,6 +17,7 @@ mod publish;
 mod rebalance;
 mod remove;
 mod requests;
+pub(super) mod restart;
 mod rollback;
 pub(super) mod route;
 pub(crate) mod run;
@@ -62,6 +63,8 @@ pub enum Command {
     Rebalance(rebalance::Args),
     /// List the latest requests to a service's routes that got a 5xx, or took a second or longer
     Requests(requests::Args),
+    /// Replace the tasks of services, in a rolling update that changes nothing else
+    Restart(restart::Args),
     /// List the revisions that a service can be rolled back to
     Revisions(rollback::RevisionsArgs),
     /// Roll back a service to an earlier revision
@@ -95,6 +98,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Ps(args) => ps::run(global, args).await,
         Command::Rebalance(args) => rebalance::run(global, args).await,
         Command::Requests(args) => requests::run(global, args).await,
+        Command::Restart(args) => restart::run(global, args).await,
         Command::Revisions(args) => rollback::revisions(global, args).await,
         Command::Rollback(args) => rollback::run(global, args).await,
         Command::Routes(args) => route::run(global, args).await,

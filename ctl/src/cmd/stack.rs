@@ -1,17 +1,20 @@
 //! `ctl deploy` and `ctl stack`: a Compose file as one object of the cluster.
 
 mod backup;
-mod change;
+pub(super) mod change;
 #[cfg(target_os = "linux")]
 mod checkout;
 pub mod deploy;
 mod follow;
-mod list;
-mod project;
-mod remove;
+pub(super) mod list;
+pub(super) mod project;
+pub mod remove;
+pub(super) mod replace;
+pub(super) mod restart;
 mod rollback;
-mod runs;
-mod show;
+pub(super) mod runs;
+pub(super) mod show;
+pub mod up;
 
 pub(super) use change::finish;
 
@@ -38,7 +41,7 @@ pub enum Command {
     #[command(hide = true)]
     DeployCheckout,
     /// Show how the cluster differs from a Compose file; the exit code is 10 if it does
-    Diff(deploy::Source),
+    Diff(deploy::PlanArgs),
     /// Build and deploy each new commit of a git branch, and preview pull requests
     Follow(Box<follow::Args>),
     /// Show the logs of a stack's services
@@ -47,9 +50,11 @@ pub enum Command {
     #[command(visible_alias = "list")]
     Ls(list::LsArgs),
     /// Show what a deploy would do, without changing the cluster (dry run)
-    Plan(deploy::Source),
+    Plan(deploy::PlanArgs),
     /// List the tasks of a stack
     Ps(list::PsArgs),
+    /// Replace the tasks of a stack's services, and change nothing else
+    Restart(restart::Args),
     /// The old spelling of `ctl backup restore --yes --stack`
     #[command(hide = true)]
     Restore(backup::RestoreArgs),
@@ -76,16 +81,17 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
     match command {
         Command::Backup(args) => Box::pin(backup::run(global, args)).await,
         Command::Cancel(args) => rollback::cancel(global, args).await,
-        Command::Config(args) => project::print(&args),
+        Command::Config(args) => project::print(global, args).await,
         Command::Deploy(args) => deploy::run(global, args).await,
         #[cfg(target_os = "linux")]
         Command::DeployCheckout => Box::pin(checkout::run(global)).await,
-        Command::Diff(source) => deploy::diff(global, source).await,
+        Command::Diff(args) => deploy::diff(global, args).await,
         Command::Follow(args) => follow::run(global, *args).await,
         Command::Logs(args) => list::logs(global, args).await,
         Command::Ls(args) => list::stacks(global, args).await,
-        Command::Plan(source) => deploy::plan(global, source).await.map(|_| ExitCode::SUCCESS),
+        Command::Plan(args) => deploy::plan(global, args).await.map(|_| ExitCode::SUCCESS),
         Command::Ps(args) => list::tasks(global, args).await,
+        Command::Restart(args) => restart::run(global, args).await,
         Command::Restore(args) => Box::pin(backup::restore(global, args)).await,
         Command::Revisions(args) => list::revisions(global, args).await,
         Command::Rollback(args) => rollback::run(global, args).await,

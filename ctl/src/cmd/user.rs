@@ -283,8 +283,8 @@ async fn find(client: &mut UsersClient, name: &str) -> Result<User, CommandError
 }
 
 /// The addresses at which other hosts reach the controllers.
-async fn advertised_addresses(global: &Global) -> Result<Vec<String>, CommandError> {
-    let mut client = ctl_client::Target::from(global).controllers().await?;
+pub(super) async fn advertised_addresses(target: &ctl_client::Target) -> Result<Vec<String>, CommandError> {
+    let mut client = target.controllers().await?;
     let listed = client.list_controllers(proto::v1::ListControllersRequest {}).await?.into_inner();
 
     let addresses = listed.controllers.into_iter().map(|controller| controller.address);
@@ -294,9 +294,10 @@ async fn advertised_addresses(global: &Global) -> Result<Vec<String>, CommandErr
 /// Writes the files, and says how they are used.
 async fn hand_over(global: &Global, bundle: &Bundle, chain: &[Vec<u8>]) -> Result<(), CommandError> {
     let mut context = Config::known()?.select(global.context.as_deref())?.clone();
-    if context.controllers.iter().all(|address| bundle::is_loopback(address)) {
+    // Neither this machine's loopback address nor this user's ssh login is of use to somebody else.
+    if context.ssh()?.is_some() || context.controllers.iter().all(|address| bundle::is_loopback(address)) {
         // The user has been created, and a bundle whose address has to be edited is better than none.
-        let advertised = advertised_addresses(global).await.unwrap_or_default();
+        let advertised = advertised_addresses(&global.into()).await.unwrap_or_default();
         if !advertised.is_empty() {
             context.controllers = advertised;
         }

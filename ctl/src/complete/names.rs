@@ -132,8 +132,14 @@ async fn ask(kind: Kind, global: &Global, typed: &str) -> Result<Vec<Named>, Com
 fn global() -> Global {
     let typed = std::env::args_os().skip_while(|word| word != "--").skip(1);
     let matches = Cli::command().ignore_errors(true).try_get_matches_from(typed).unwrap_or_default();
-    let mut global =
-        Global { context: None, agent_socket: None, output: Format::Table, stale: false, node: None };
+    let mut global = Global {
+        context: None,
+        agent_socket: None,
+        output: Format::Table,
+        stale: false,
+        node: None,
+        project: None,
+    };
     let mut level = Some(&matches);
     while let Some(matches) = level {
         fn given<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, name: &str) -> Option<T> {

@@ -50,6 +50,13 @@ impl Progress {
         }
     }
 
+    /// Prints lines that stay, also if the progress itself is not shown.
+    pub fn print_above(&self, lines: &[String]) {
+        for line in lines {
+            self.bar.suspend(|| super::note(&format!("  {line}")));
+        }
+    }
+
     /// Ends the display; the last line of it stays where there is a terminal.
     pub fn finish(self) {
         if self.shown {

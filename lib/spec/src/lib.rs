@@ -30,6 +30,7 @@ pub mod follow;
 pub mod git;
 pub mod health;
 pub mod image;
+pub mod interpolation;
 pub mod isolation;
 pub mod limits;
 pub mod mount;
@@ -45,6 +46,7 @@ pub mod settings;
 pub mod signal;
 pub mod task;
 pub mod trust;
+pub mod variables;
 pub mod windows;
 
 pub use error::{Invalid, ParseError};

@@ -243,6 +243,19 @@ pub fn covers(pattern: &str, host: &str) -> bool {
     pattern == host || parent.is_some() && pattern.strip_prefix("*.") == parent
 }
 
+/// The host of a stack or service directly below a domain.
+#[must_use]
+pub fn host_below(name: &str, domain: &str) -> String {
+    let label = name.to_ascii_lowercase().replace(['_', '.'], "-");
+    format!("{}.{domain}", label.trim_matches('-'))
+}
+
+/// Whether hosts directly below this name can have routes.
+#[must_use]
+pub fn is_domain(name: &str) -> bool {
+    check_host(&format!("*.{name}")).is_ok()
+}
+
 fn check_host(host: &str) -> Result<(), Invalid> {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())

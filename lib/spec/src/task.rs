@@ -32,6 +32,8 @@ pub const SSH_LABEL: &str = "roadstead.ssh";
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// Gives a network, secret or config to a stack without making it part of the stack's file, so that no deploy removes it.
 pub const OWNER_LABEL: &str = "roadstead.owner";
+/// The label of a job that is a `pre_start` step. Its value is the Compose name of the service that waits for it.
+pub const PRE_START_LABEL: &str = "roadstead.pre-start";
 /// The label of a mount of a project's volume: the mounted path, relative to the project.
 pub const PROJECT_PATH_LABEL: &str = "roadstead.project-path";
 

@@ -17,6 +17,8 @@ pub struct FileRow {
     labels: BTreeMap<String, String>,
     versions: Vec<Version>,
     services: Vec<String>,
+    /// Those that need it to follow git.
+    stacks: Vec<String>,
     /// Of what is filled in for each task.
     #[serde(skip_serializing_if = "Option::is_none")]
     template_driver: Option<&'static str>,
@@ -50,6 +52,7 @@ impl From<v1::KeptFile> for FileRow {
             labels: file.labels.into_iter().collect(),
             versions: file.versions.into_iter().map(version).collect(),
             services: file.services,
+            stacks: file.stacks,
             template_driver: file.is_template.then_some("golang"),
             value: None,
             value_base64: None,
@@ -79,13 +82,14 @@ impl Row for FileRow {
     }
     fn cells(&self) -> Vec<String> {
         let newest = self.versions.last();
+        let stacks = self.stacks.iter().map(|stack| format!("stack {stack}"));
         vec![
             short(&self.id),
             self.name.clone(),
             newest.map(|version| version.number.to_string()).unwrap_or_default(),
             newest.map(|version| format!("{} B", version.bytes)).unwrap_or_default(),
             self.updated.clone(),
-            self.services.join(", "),
+            self.services.iter().cloned().chain(stacks).collect::<Vec<_>>().join(", "),
         ]
     }
 }

@@ -1,5 +1,6 @@
 //! Commits, stacks that follow git, and their runs as users see them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use proto::v1::{FollowedStack, GitCommit, GitRun, git_run::State};
@@ -99,6 +100,11 @@ pub struct FollowRow {
     branch: String,
     user: String,
     previews: bool,
+    /// The Compose files; none: those that Compose looks for.
+    files: Vec<String>,
+    profiles: Vec<String>,
+    /// The names of its secrets, by the option of `ctl stack follow` that gives each.
+    secrets: BTreeMap<&'static str, String>,
     /// Of the branch.
     last_run: Option<RunRow>,
     problems: Vec<String>,
@@ -106,9 +112,21 @@ pub struct FollowRow {
 
 impl From<FollowedStack> for FollowRow {
     fn from(stack: FollowedStack) -> Self {
-        let FollowedStack { name, url, branch, user, has_previews, runs, problems } = stack;
+        let FollowedStack { name, url, branch, user, has_previews, runs, problems, options } = stack;
         let last_run = runs.iter().rfind(|run| run.pull_request == 0).map(RunRow::from);
-        Self { name, url, branch, user, previews: has_previews, last_run, problems }
+
+        let options = options.unwrap_or_default();
+        let mut secrets = BTreeMap::from([
+            ("credential", options.credential),
+            ("env-secret", options.env_secret),
+            ("preview-env-secret", options.previews.unwrap_or_default().env_secret),
+            ("registry-secret", options.registry_secret),
+            ("ssh-key", options.ssh_key),
+        ]);
+        secrets.retain(|_, name| !name.is_empty());
+
+        let (files, profiles) = (options.files, options.profiles);
+        Self { name, url, branch, user, previews: has_previews, files, profiles, secrets, last_run, problems }
     }
 }
 

@@ -13,9 +13,7 @@ pub(super) async fn deploy(admin: Channel, count: usize, tasks: usize, image: &s
         let change = v1::StackChange {
             stack: stack.clone(),
             to: Some(To::Deploy(spec(stack, tasks, image))),
-            roll_back_volumes: false,
-            commit: None,
-            preview: None,
+            ..Default::default()
         };
         let request = v1::ChangeStackRequest { change: Some(change), version: None };
         client.change_stack(request).await.expect("the stack is accepted");
@@ -55,6 +53,7 @@ fn spec(stack: &str, tasks: usize, image: &str) -> v1::StackSpec {
     v1::StackSpec {
         bridge_networks: Vec::new(),
         folders: Vec::new(),
+        is_partial: false,
         services: (0..tasks / REPLICAS as usize).map(service).collect(),
         networks: vec![v1::NetworkSpec { name: network, ..Default::default() }],
         files: Vec::new(),

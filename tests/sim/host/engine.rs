@@ -29,7 +29,14 @@ impl Work {
 
 fn exited(code: i32, reason: Option<&str>, at_ms: u64) -> Seen {
     let taken_down = reason.is_some();
-    Seen::Exited(Ended { code, out_of_memory: false, reason: reason.map(str::to_owned), taken_down, at_ms })
+    Seen::Exited(Ended {
+        code,
+        out_of_memory: false,
+        was_signalled: false,
+        reason: reason.map(str::to_owned),
+        taken_down,
+        at_ms,
+    })
 }
 
 impl World {

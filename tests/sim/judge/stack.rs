@@ -79,7 +79,7 @@ impl Stacks {
                     self.updating.retain(|service, _| !applied.contains(service));
                     Ok(())
                 }
-                StackStep::Undo { .. } => Ok(()),
+                StackStep::Undo { .. } | StackStep::Redeploy { .. } => Ok(()),
             },
             _ => Ok(()),
         }

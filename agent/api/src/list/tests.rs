@@ -20,6 +20,7 @@ fn made(number: u64, name: &str, state: ContainerState) -> Arc<Container> {
     Arc::new(Container {
         id: format!("{number}{}", "0".repeat(63)),
         name: name.to_owned(),
+        was_signalled: false,
         config,
         image_digest: format!("sha256:{}", "ab".repeat(32)),
         state,

@@ -156,6 +156,7 @@ pub(crate) async fn update(
         value: asked.value()?.filter(|value| !value.data.is_empty()),
         labels_remove: file.labels.into_keys().filter(|name| !asked.labels.contains_key(name)).collect(),
         labels_add: asked.labels.into_iter().collect(),
+        from_version: 0,
     };
     call!(cluster, secrets.update_file(request))?;
     Ok(StatusCode::OK)

@@ -57,6 +57,9 @@ pub struct Health {
     pub failing_streak: u32,
     /// The last results, oldest first, at most [`MAX_RESULTS`].
     pub log: VecDeque<HealthResult>,
+    /// Of a stack's task that has never been healthy: the program that its check cannot find.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_program: Option<String>,
 }
 
 impl Health {
@@ -65,6 +68,7 @@ impl Health {
         let before = self.status;
         if result.exit_code == 0 {
             self.failing_streak = 0;
+            self.missing_program = None;
             self.status = HealthStatus::Healthy;
         } else if !(self.status == HealthStatus::Starting && age < check.start_period) {
             self.failing_streak = self.failing_streak.saturating_add(1);

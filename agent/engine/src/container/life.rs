@@ -80,6 +80,9 @@ pub(crate) struct Life {
     /// It is being stopped because it is unhealthy: that is a failure, whatever its exit code.
     #[serde(skip)]
     failing: bool,
+    /// A signal was sent to it in its present or last run.
+    #[serde(skip)]
+    pub(super) was_signalled: bool,
     /// A user restarts it, so it stays even if it removes itself at its end.
     #[serde(skip)]
     pub(super) restarting: bool,

@@ -14,6 +14,7 @@ use super::context::Context;
 use super::event::Announcer;
 use super::exec::{ExecConfig, Execs};
 use super::health::{Check, HealthResult, HealthStatus, MAX_OUTPUT};
+use super::missing_program;
 use super::record::Entry;
 use super::registry::Registry;
 use super::startup_checks::StartupChecks;
@@ -82,17 +83,49 @@ impl Probes {
         status == HealthStatus::Unhealthy && restart
     }
 
-    async fn probe(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check) -> HealthResult {
+    /// Lets a stack's task run unchecked, as it would under Compose.
+    async fn record_missing(&self, entry: &Entry, program: String) {
+        let mut status = None;
+        let record = entry.change(|live| {
+            let is_of_stack = live.record.config.compose_name.is_some();
+            let health = live.record.health.get_or_insert_default();
+            if is_of_stack && health.missing_program.is_none() {
+                health.missing_program = Some(program);
+                status = Some(health.status);
+            }
+        });
+        let Some(status) = status else { return };
+
+        self.announcer.tell(entry, ContainerEventKind::Health(status.to_string()));
+        if let Err(error) = self.registry.put(&record, Durability::Synced).await {
+            tracing::warn!(container = entry.id, %error, "cannot save a container's health status");
+        }
+    }
+
+    /// Runs the check once. Also returns its program, if that is missing.
+    async fn probe(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check) -> (HealthResult, Option<String>) {
         let started_at_ms = now_ms();
+        let mut is_absent = false;
         let (exit_code, output) = match entry.timeout(check.timeout, self.ask(entry, check)).await {
             Some(Ok(answer)) => answer,
+            Some(Err(error @ EngineError::Exec { exit_code: missing_program::NOT_FOUND, .. })) => {
+                is_absent = true;
+                (-1, error.to_string())
+            }
             Some(Err(error)) => (-1, error.to_string()),
             None => {
                 let text = format!("health check timed out after {} ms", check.timeout.as_millis());
                 (-1, text)
             }
         };
-        HealthResult { started_at_ms, ended_at_ms: now_ms(), exit_code, output }
+
+        let result = HealthResult { started_at_ms, ended_at_ms: now_ms(), exit_code, output };
+        let missing = if is_absent {
+            check.command.first().cloned()
+        } else {
+            missing_program::of(&check.command, &result)
+        };
+        (result, missing)
     }
 
     async fn ask(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check) -> Result<(i32, String), EngineError> {
@@ -195,7 +228,13 @@ async fn watch(probes: Weak<Probes>, entry: Arc<Entry>, check: Check, run: Optio
         }
         let Some(probes) = probes.upgrade() else { return false };
         let checked_at = age();
-        let result = probes.probe(&entry, &check).await;
+        let (result, missing) = probes.probe(&entry, &check).await;
+        if let Some(startup) = &mut startup
+            && let Some(program) = missing
+            && startup.has_started(checked_at, check.start_period).await
+        {
+            probes.record_missing(&entry, program).await;
+        }
         let counts = match &mut startup {
             Some(startup) if result.exit_code == 0 => startup.accepts_success().await,
             _ => !is_extra,

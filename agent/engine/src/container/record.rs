@@ -275,6 +275,7 @@ impl Entry {
             error: record.life.error.clone(),
             failed_start_code: record.life.failed_start_code,
             taken_down: record.life.taken_down && state.has_ended(),
+            was_signalled: record.life.was_signalled,
             address: live.address.filter(|_| state.is_alive()),
             endpoints: Vec::new(),
             created_at_ms: record.created_at_ms,

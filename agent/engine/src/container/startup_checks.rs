@@ -9,6 +9,8 @@ use super::mount::Mount;
 use super::record::Record;
 use crate::network::sockets;
 
+/// For a task that does not listen, unless its check has a longer start period.
+const START_TIME: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest pause between two looks at its sockets, and between two checks once it listens.
 const MIN_PAUSE: Duration = Duration::from_millis(25);
@@ -58,6 +60,11 @@ impl StartupChecks {
     /// temporary server that passes `pg_isready` but takes no connections, so such a task has to pass a second time.
     pub(super) async fn accepts_success(&mut self) -> bool {
         !std::mem::take(&mut self.may_be_initialising) || self.is_listening().await
+    }
+
+    /// Whether the task has had its time to install a program that its check lacks.
+    pub(super) async fn has_started(&mut self, age: Duration, start_period: Duration) -> bool {
+        self.is_listening().await || age >= start_period.max(START_TIME)
     }
 
     async fn is_listening(&mut self) -> bool {

@@ -84,6 +84,7 @@ impl Signals {
         let id = entry.id.clone();
         // Before the end that it may bring. What is no signal is refused.
         if (1..=LAST_SIGNAL).contains(&signal) {
+            entry.live().record.life.was_signalled = true;
             self.announcer.tell(entry, ContainerEventKind::Killed { signal });
         }
         match self.keeper.run(None, move |client: &mut Client| client.kill(&id, signal)).await? {

@@ -1,7 +1,8 @@
 //! The verbs that steer a container which is there: pause, rename and the like.
 
 use super::{Engine, to_its_end};
-use crate::container::life::Event;
+use crate::container::life::{Event, SIGKILL};
+use crate::container::unheard_stop::UnheardStop;
 use crate::container::usage::Meter;
 use crate::container::{Process, PruneFilter, Pruned, StopOptions, Update, prune, rename, top, update};
 use crate::{Attachment, EngineError, Exit};
@@ -69,6 +70,22 @@ impl Engine {
         let engine = self.clone();
         let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.lifecycle.stop(&entry, options).await }).await
+    }
+
+    /// As [`Engine::stop`]. If its first process cannot hear the stop signal, the programs below that get it, and the
+    /// container is killed as soon as none of them is at work.
+    pub async fn stop_promptly(&self, container: &str) -> Result<Exit, EngineError> {
+        let entry = self.context.registry.resolve(container)?;
+        let Some(unheard) = UnheardStop::detect(&self.context.config, &entry).await else {
+            return self.stop(container, None).await;
+        };
+
+        tokio::select! {
+            exit = self.stop(container, None) => exit,
+            () = unheard.until_nobody_is_left() => {
+                self.stop_as(container, StopOptions { signal: Some(SIGKILL), grace: None }).await
+            }
+        }
     }
 
     /// Stops it if it runs, then starts it. One that removes itself at its end stays.

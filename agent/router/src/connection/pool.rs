@@ -1,6 +1,6 @@
 //! One worker's connections to tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,18 +12,21 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::upload::Upload;
 use crate::socket::Io;
 use crate::socket::task::Socket;
-use crate::table::Task;
+use crate::table::{Current, Task};
 use crate::{Protocol, clock};
 
 /// Shorter than servers keep an idle connection (gunicorn 2 s, Node.js and Apache 5 s). A POST that meets the
 /// server's close fails, since it is not safe to repeat.
 const HTTP1_IDLE_MS: u64 = 1_000;
 const HTTP2_IDLE_MS: u64 = 30_000;
+/// For how long, and how often, the connections to a task that has left are looked for. A task is killed after that time.
+const DEPARTED_MS: u64 = 10_000;
+const DEPARTED_INTERVAL_MS: u64 = 20;
 /// Idle HTTP/1.1 connections per task.
 const MAX_IDLE: usize = 1024;
 /// Requests per HTTP/2 connection: the least that RFC 9113 recommends servers to allow.
@@ -140,15 +143,29 @@ impl Pool {
         Ok(Lease { pool: self.clone(), key, sender })
     }
 
-    /// Closes the connections that have been idle too long. Never returns.
-    pub(crate) async fn close_idle(&self) {
+    /// Closes the connections that have been idle too long. Those to a task that has left the table are closed as soon as
+    /// they are idle, since its agent waits for that before it stops the task. Never returns.
+    pub(crate) async fn close_idle(&self, current: &Current) {
+        let mut table = current.get();
+        // Each with when it left.
+        let mut departed: HashMap<SocketAddr, u64> = HashMap::new();
+
         loop {
-            tokio::time::sleep(Duration::from_millis(HTTP1_IDLE_MS)).await;
+            let pause = if departed.is_empty() { HTTP1_IDLE_MS } else { DEPARTED_INTERVAL_MS };
+            let is_replaced = timeout(Duration::from_millis(pause), table.replaced.cancelled()).await.is_ok();
             let now = clock::millis();
-            self.0.lock().retain(|_, open| {
+
+            if is_replaced {
+                let old = std::mem::replace(&mut table, current.get());
+                departed.extend(old.tasks.difference(&table.tasks).map(|address| (*address, now)));
+            }
+            departed.retain(|address, since| now - *since < DEPARTED_MS && !table.tasks.contains(address));
+
+            self.0.lock().retain(|key, open| {
                 open.http1.retain(|(_, used)| now - used < HTTP1_IDLE_MS);
                 open.http2.retain(|(sender, used)| is_open(sender) && now - used < HTTP2_IDLE_MS);
-                !(open.http1.is_empty() && open.http2.is_empty())
+                let is_empty = open.http1.is_empty() && open.http2.is_empty();
+                !is_empty && !departed.contains_key(&key.address)
             });
         }
     }

@@ -50,17 +50,18 @@ impl Workers {
         let capacity = capacity();
         let mut threads = Threads::default();
         let mut all = Vec::new();
+        let table = Arc::new(Current::default());
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS) {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let pool = Arc::new(Pool::default());
             let stop = threads.stop.clone();
             all.push(Worker { runtime: runtime.handle().clone(), pool: pool.clone() });
+            let table = table.clone();
             let work = move || {
-                runtime.block_on(stop.run_until_cancelled(pool.close_idle()));
+                runtime.block_on(stop.run_until_cancelled(pool.close_idle(&table)));
             };
             threads.handles.push(std::thread::Builder::new().name("router".into()).spawn(work)?);
         }
-        let table = Arc::new(Current::default());
         let tls = crate::tls::acceptor(table.clone()).map_err(io::Error::other)?;
         let slots = Arc::new(Semaphore::new(capacity));
         Ok((Arc::new(Self { table, tls, slots, capacity, all, turn: AtomicUsize::new(0) }), threads))

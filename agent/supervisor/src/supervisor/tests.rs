@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use proto::v1::TaskStatus;
 
 use super::*;
-use agent_task::machine::Ended;
+use agent_task::machine::{Ended, Health};
 use agent_task::overlap::{Data, Writer};
 
 /// Containers that do as they are told, with a record of it.
@@ -138,6 +138,7 @@ impl World for Memory {
             Seen::Exited(Ended {
                 code: 143,
                 out_of_memory: false,
+                was_signalled: false,
                 reason: None,
                 taken_down: false,
                 at_ms: 1,
@@ -217,7 +218,14 @@ async fn a_task_runs_and_its_exit_is_reported() {
     assert_eq!(bench.reported("a", TaskState::Running).await.pid, 9);
     bench.world.set(
         "a",
-        Seen::Exited(Ended { code: 3, out_of_memory: false, reason: None, taken_down: false, at_ms: 77 }),
+        Seen::Exited(Ended {
+            code: 3,
+            out_of_memory: false,
+            was_signalled: false,
+            reason: None,
+            taken_down: false,
+            at_ms: 77,
+        }),
     );
     bench.handle.touch("a".into()).await;
     let status = bench.reported("a", TaskState::Failed).await;
@@ -264,7 +272,14 @@ async fn adopted_containers_are_left_alone_until_the_controller_was_heard() {
     world.set("a", Seen::Running { address: None, pid: 1, health: Health::Good });
     world.set(
         "b",
-        Seen::Exited(Ended { code: 7, out_of_memory: false, reason: None, taken_down: false, at_ms: 5 }),
+        Seen::Exited(Ended {
+            code: 7,
+            out_of_memory: false,
+            was_signalled: false,
+            reason: None,
+            taken_down: false,
+            at_ms: 5,
+        }),
     );
     world.set("stranger", Seen::Running { address: None, pid: 2, health: Health::Good });
     let mut bench = Bench::new(world);
@@ -399,7 +414,14 @@ async fn volumes_are_adopted_before_anything_is_removed_and_reported_for_a_runni
 fn booted(world: Memory) -> Bench {
     world.set(
         "a",
-        Seen::Exited(Ended { code: 255, out_of_memory: false, reason: None, taken_down: true, at_ms: 1 }),
+        Seen::Exited(Ended {
+            code: 255,
+            out_of_memory: false,
+            was_signalled: false,
+            reason: None,
+            taken_down: true,
+            at_ms: 1,
+        }),
     );
     world.set_resumable("a", true);
     Bench::new(world)

@@ -114,6 +114,11 @@ fn of_stacks(call: &str) -> Option<Guard> {
             it.stacks.iter_mut().for_each(|it| stack(scope, it));
         })
         .hiding_values(),
+        "Variables/GetVariables" => check::<v1::GetVariablesRequest>(|scope, it| scope.stack(&it.stack)),
+        "Variables/ChangeVariables" => {
+            check::<v1::ChangeVariablesRequest>(|scope, it| scope.stack(&it.stack))
+        }
+        "Variables/PruneVariables" => check::<v1::PruneVariablesRequest>(|scope, it| scope.stack(&it.stack)),
         "Git/FollowBranch" => check::<v1::FollowBranchRequest>(|scope, it| scope.stack(&it.stack)),
         "Git/UnfollowBranch" => {
             check::<v1::UnfollowBranchRequest>(|scope, it| scope.stack(&it.stack)).hiding_values()
@@ -124,6 +129,9 @@ fn of_stacks(call: &str) -> Option<Guard> {
             it.stacks.retain(|stack| scope.sees(Kind::Stack, &stack.name));
             for stack in &mut it.stacks {
                 stack.runs.retain(|run| scope.sees(Kind::Stack, &run.stack));
+                if !scope.may(Action::Change, Kind::Stack, &stack.name) {
+                    stack.options = None;
+                }
                 messages(
                     scope,
                     &format!("{}_", stack.name),

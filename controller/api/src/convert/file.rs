@@ -36,7 +36,22 @@ pub fn file(state: &State, file: &File) -> v1::KeptFile {
         size: version.size,
         created_at_ms: version.created_at.0,
     });
+
+    let mut stacks = Vec::new();
+    let mut env_file_of = Vec::new();
+    for (stack, follow) in
+        state.follows().filter(|(_, follow)| follow.source.secrets().any(|id| id == file.id))
+    {
+        stacks.push(stack.clone());
+        let of_previews = follow.source.previews.as_ref().and_then(|previews| previews.env_secret);
+        if [follow.source.env_secret, of_previews].contains(&Some(file.id)) {
+            env_file_of.push(stack.clone());
+        }
+    }
+
     v1::KeptFile {
+        stacks,
+        env_file_of,
         id: file.id.to_string(),
         version: file.version,
         kind: kind_to_wire(file.kind),

@@ -132,6 +132,8 @@ fn one_status(index: usize, status: v1::TaskStatus) -> Result<TaskStatus, SpecEr
         pid: status.pid,
         slot_volumes: status.slot_volumes,
         route_ports: status.route_ports.map(route_ports).unwrap_or_default(),
+        missing_check_program: status.missing_check_program,
+        was_signalled: status.was_signalled,
     })
 }
 

@@ -124,6 +124,9 @@ pub fn task(state: &State, task: &Task) -> v1::Task {
         moves: task.moves,
         restarts: task.restarts(),
         is_node_down: state.is_lost(task) && !task.state.is_finished(),
+        running_since_ms: task.running_since.unwrap_or_default().0,
+        stop_requested_ms: task.stop_requested_at.unwrap_or_default().0,
+        missing_check_program: task.missing_check_program.clone(),
     }
 }
 

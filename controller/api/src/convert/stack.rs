@@ -16,6 +16,9 @@ pub fn stack(state: &State, stack: &Stack, now: Timestamp) -> v1::Stack {
         services: services.into_iter().map(|service| super::service(state, service, now)).collect(),
         preview_of: state.preview(&stack.name).map(|preview| preview.of.clone()).unwrap_or_default(),
         expires_at_ms: preview::expiry(state, &stack.name).unwrap_or_default().0,
+        live_commit: stack.live_commit().map(commit),
+        is_redeployed: stack.is_redeployed(),
+        is_callers_deploy: false,
         progress: match rollout::next(state, stack, now) {
             Some(Next::Wait(message)) => message,
             _ => String::new(),
@@ -59,7 +62,7 @@ pub fn difference(difference: &Difference) -> v1::StackDifference {
         Action::Replace => stack_difference::Action::Replace,
     };
     let Difference { kind, name, details, rollout, .. } = difference.clone();
-    v1::StackDifference { kind, name, action: action.into(), details, rollout }
+    v1::StackDifference { kind, name, action: action.into(), details, rollout, has_data: false }
 }
 
 /// Where a volume or host path of a stack is, and who mounts it.

@@ -136,6 +136,10 @@ fn audited(state: &State, command: &Command) -> AuditedAction {
         Command::ChangeStartCheck(change) => {
             plain(start_check_action(&change.step), format!("start check of stack {}", change.stack))
         }
+        Command::ChangeVariables(change) => {
+            let (action, object) = crate::variables::describe(change);
+            plain(action, object)
+        }
         Command::CreateUser { user } => plain("create", with_rights(user)),
         Command::UpdateUser { user } => plain("update", with_rights(user)),
         Command::RemoveUser { name } => plain("remove", format!("user {name}")),
@@ -252,7 +256,7 @@ fn stack_action(step: &StackStep) -> &'static str {
     match step {
         StackStep::Begin { revision, .. } if revision.state == StackState::Removing => "remove",
         StackStep::Begin { revision, .. } if revision.restores.is_some() => "roll back",
-        StackStep::Begin { .. } => "deploy",
+        StackStep::Begin { .. } | StackStep::Redeploy { .. } => "deploy",
         _ => "cancel the deploy of",
     }
 }

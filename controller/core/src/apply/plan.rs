@@ -37,7 +37,7 @@ pub(crate) fn carry_out(state: &mut State, change: &Change, at: Timestamp) -> Op
                 New { id: *task, slot: *slot, desired: *desired, failures: *failures, attempts: *attempts };
             create(state, *service, &task, at)
         }
-        Change::Desire { task, desired } => desire(state, *task, *desired),
+        Change::Desire { task, desired } => desire(state, *task, *desired, at),
         Change::Claim(volume) => apply::claim(state, volume),
         Change::Volume(change) => crate::volume::cluster::apply::carry_out(state, change, at).ok()?.pop(),
         Change::Place { task, node } => place(state, *task, *node, at),
@@ -125,19 +125,26 @@ fn create(state: &mut State, service: ServiceId, new: &New, at: Timestamp) -> Op
         is_done: false,
         joined: BTreeMap::new(),
         is_draining: false,
+        stop_requested_at: None,
+        missing_check_program: String::new(),
         trace: owner.trace.clone(),
     };
     state.put_task(task);
     Some(Event::TaskCreated(id))
 }
 
-fn desire(state: &mut State, id: TaskId, desired: Desired) -> Option<Event> {
+fn desire(state: &mut State, id: TaskId, desired: Desired, at: Timestamp) -> Option<Event> {
     let task = state.task(&id).filter(|task| task.desired < desired)?;
     let is_other = |other: &Arc<Task>| other.is_wanted() && other.desired == desired;
     if desired == Desired::Running && state.tasks_in_slot(&task.service, task.slot).any(is_other) {
         return None;
     }
-    let task = Task { desired, ..Task::clone(task) };
+
+    let was_serving = task.takes_connections() && state.records(crate::generation::VARIABLES);
+    let mut task = Task { desired, ..Task::clone(task) };
+    if was_serving {
+        task.stop_requested_at = Some(at);
+    }
     state.put_task(task);
     Some(Event::TaskDesired { task: id, desired })
 }

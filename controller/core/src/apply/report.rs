@@ -16,7 +16,9 @@ pub(super) fn apply(state: &mut State, reports: &[NodeReport], at: Timestamp) ->
                 continue;
             }
             let mut task = observed(task, status, at);
-            task.is_done |= task.state == TaskState::Complete && state.may_complete(&task);
+            if task.state == TaskState::Complete && !status.was_signalled {
+                task.is_done |= state.may_complete(&task) || state.may_complete_later(&task);
+            }
             if events.is_empty() {
                 state.begin();
             }
@@ -42,6 +44,7 @@ fn observed(task: &Task, status: &TaskStatus, at: Timestamp) -> Task {
     }
     task.message = status.message.clone();
     task.error = status.error.clone();
+    task.missing_check_program.clone_from(&status.missing_check_program);
     task.exit_code = status.exit_code.or(task.exit_code);
     if !status.address.is_empty() {
         task.address = status.address.clone();

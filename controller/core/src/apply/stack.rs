@@ -5,7 +5,10 @@ use std::sync::Arc;
 use crate::{
     command::Command,
     event::Event,
-    object::{HISTORY, Rollout, Stack, StackRevision, StackState, StackStep},
+    generation,
+    object::{
+        HISTORY, Redeploy, Rollout, Stack, StackRevision, StackState, StackStep, git::Commit, variables,
+    },
     refusal::Refusal,
     spec::ServiceSpec,
     state::State,
@@ -75,12 +78,16 @@ fn take(state: &State, stack: &mut Stack, step: &StackStep, at: Timestamp) -> Re
         stack.rollout = Some(Rollout { before, pending, stepped_at: at, ..Rollout::default() });
         return Ok(());
     }
+    if let StackStep::Redeploy { commit, variables } = step {
+        redeploy(stack, commit.clone(), variables.clone(), at)?;
+        return Ok(());
+    }
     let (Some(rollout), Some(revision)) = (&mut stack.rollout, stack.revisions.last_mut()) else {
         return Err(Refusal::NotFound { object: format!("deploy in progress for stack {}", stack.name) });
     };
     rollout.stepped_at = at;
     match step {
-        StackStep::Begin { .. } => {}
+        StackStep::Begin { .. } | StackStep::Redeploy { .. } => {}
         StackStep::Advance { applied, skipped } => {
             rollout.pending.retain(|name| !applied.contains(name) && !skipped.contains_key(name));
             rollout.applied.extend(applied.iter().map(|name| (name.clone(), at)));
@@ -96,9 +103,13 @@ fn take(state: &State, stack: &mut Stack, step: &StackStep, at: Timestamp) -> Re
             let before = rollout.before.services.iter().map(|service| &service.spec);
             rollout.pending = before.filter(is_touched).map(|spec| spec.name.clone()).collect();
             rollout.applied.clear();
+            if state.records(generation::VARIABLES) {
+                leave_out_pre_start(rollout);
+            }
             (revision.state, revision.message) = (StackState::RollingBack, reason.clone());
             // Nobody returns to it, so it need not hold on to its secrets and credentials.
             revision.content = Arc::default();
+            revision.variables = None;
         }
         StackStep::Fail { reason } => {
             revision.state = StackState::Failed;
@@ -108,9 +119,40 @@ fn take(state: &State, stack: &mut Stack, step: &StackStep, at: Timestamp) -> Re
         StackStep::Finish { problems } => {
             let problems = [rollout.problems.as_slice(), problems].concat();
             finish(revision, &problems);
+            if revision.state == StackState::Deployed {
+                stack.redeploy = None;
+            }
             stack.rollout = None;
         }
     }
+    Ok(())
+}
+
+/// Has an undo remove the `pre_start` steps that it would have to run again. The next deploy brings them back.
+fn leave_out_pre_start(rollout: &mut Rollout) {
+    let services = &mut Arc::make_mut(&mut rollout.before).services;
+
+    let steps = services
+        .extract_if(.., |service| service.is_pre_start() && rollout.pending.contains(&service.spec.name));
+    for step in Vec::from_iter(steps) {
+        rollout.pending.remove(&step.spec.name);
+    }
+}
+
+fn redeploy(
+    stack: &mut Stack,
+    commit: Option<Commit>,
+    variables: Option<variables::Deployed>,
+    at: Timestamp,
+) -> Result<(), Refusal> {
+    let after = stack.revisions.last().map_or(0, |last| last.number);
+    let current = stack.revisions.iter_mut().rfind(|revision| revision.state == StackState::Deployed);
+    let Some(current) = current.filter(|_| stack.rollout.is_none()) else {
+        return Err(Refusal::NotFound { object: format!("finished deploy of stack {}", stack.name) });
+    };
+
+    current.variables = variables;
+    stack.redeploy = Some(Redeploy { after, commit, at });
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use super::recovery::RecoveryChange;
 use super::{Command, VolumeChange};
 use crate::generation::{self, COMPOSE};
 use crate::object::alert::AlertChange;
-use crate::object::{StackStep, registry};
+use crate::object::{StackStep, git, registry};
 use crate::spec::network::INGRESS_OPTION;
 
 impl Command {
@@ -40,6 +40,10 @@ impl Command {
             ) => generation::UNDERLAY,
             Self::ChangeAccess(_) => generation::TEAMS,
             Self::ChangeFollow(change) if change.step.is_about_left_data() => generation::RECOVERY,
+            Self::ChangeFollow(change) if matches!(change.step, git::Step::Redeploy { .. }) => {
+                generation::VARIABLES
+            }
+            Self::ChangeVariables(_) => generation::VARIABLES,
             Self::ChangePreview(_) | Self::ChangeFollow(_) => generation::GIT,
             Self::ChangeStartCheck(_) => generation::RECOVERY,
             Self::EndCanary { .. } => 10,
@@ -196,6 +200,8 @@ impl StackStep {
                 revision.content.services.iter().map(|service| service.spec.generation()).fold(5, u32::max)
             }
             Self::Advance { .. } | Self::Undo { .. } | Self::Fail { .. } | Self::Finish { .. } => 5,
+            // The leader asks `State::records(VARIABLES)` instead: a controller that is joining must not fail a deploy.
+            Self::Redeploy { .. } => 0,
         }
     }
 }

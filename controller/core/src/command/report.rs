@@ -43,6 +43,12 @@ pub struct TaskStatus {
     /// While it runs.
     #[serde(default, skip_serializing_if = "RoutePorts::is_empty")]
     pub route_ports: RoutePorts,
+    /// The task counts as running without having been healthy, because its health check cannot find this program.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub missing_check_program: String,
+    /// The task has exited after somebody on its node had it stopped, so it has not completed its work.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_signalled: bool,
 }
 
 /// The most bytes of a text in a status that are kept.
@@ -64,13 +70,15 @@ impl TaskStatus {
             pid: 0,
             slot_volumes: Vec::new(),
             route_ports: RoutePorts::default(),
+            missing_check_program: String::new(),
+            was_signalled: false,
         }
     }
 
     /// The status with every text cut to a length the log can bear, between characters.
     #[must_use]
     pub fn bounded(mut self) -> Self {
-        for text in [&mut self.message, &mut self.error, &mut self.address] {
+        for text in [&mut self.message, &mut self.error, &mut self.address, &mut self.missing_check_program] {
             let mut end = text.len().min(MAX_TEXT_LEN);
             while !text.is_char_boundary(end) {
                 end -= 1;
@@ -103,5 +111,6 @@ impl Task {
             || !status.address.is_empty() && status.address != self.address
             || status.pid != 0 && status.pid != self.pid
             || status.state == TaskState::Running && status.route_ports != self.route_ports
+            || status.missing_check_program != self.missing_check_program
     }
 }

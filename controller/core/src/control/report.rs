@@ -32,6 +32,10 @@ impl Reports {
             if !state.records_route_ports() {
                 status.route_ports = crate::RoutePorts::default();
             }
+            if !state.records(crate::generation::VARIABLES) {
+                status.missing_check_program.clear();
+                status.was_signalled = false;
+            }
             // A port that closes and opens again is as in the State, but the status that says "closed" is under way.
             let pending = self.waiting.get(&status.task).or_else(|| self.proposed.get(&status.task));
             let corrects = pending.is_some_and(|(from, known)| *from == node && known.state == status.state);

@@ -38,6 +38,11 @@ pub(crate) fn apply(state: &mut State, change: &Change) -> Result<Vec<Event>, Re
                 run.is_stale |= run.target == Target::Branch || run.state != RunState::Deployed;
             }
         }
+        Step::Redeploy { of_previews } => {
+            for run in &mut follow.runs {
+                run.is_stale |= run.target.pull_request().is_some() == *of_previews;
+            }
+        }
         Step::Start { id, target, commit, node } => {
             start(&mut follow, id, *target, commit, *node, *at)?;
             let session = Session {

@@ -14,6 +14,9 @@ use crate::time::Timestamp;
 const CRASH_LOOP: u32 = 3;
 const CRASH_WINDOW: Duration = Duration::from_secs(3600);
 
+/// For so long after its last step, a replica that an update or deploy is starting is not missing.
+const START_TIME: Duration = Duration::from_secs(120);
+
 /// How late the run of a job may be.
 const MAX_RUN_DELAY: Duration = Duration::from_secs(60);
 
@@ -98,6 +101,17 @@ impl<'a> Slot<'a> {
         }
     }
 
+    /// Whether its newest task is on its way, and nothing has gone wrong with it.
+    fn is_starting(&self, state: &State, service: &Service, now: Timestamp) -> bool {
+        let Some(newest) = self.tasks.first() else { return true };
+        let is_stuck = state.is_lost(newest) || newest.is_unplaced() && !newest.message.is_empty();
+
+        newest.is_wanted()
+            && !is_stuck
+            && self.crashes(service).all(|crash| crash.since < service.revised_at)
+            && now.since(newest.since) < START_TIME
+    }
+
     /// The task that was on a node when that went down, if no other has got a node since.
     fn stranded(&self, state: &State) -> Option<&'a Task> {
         let placed = self.tasks.iter().copied().find(|task| task.node.is_some());
@@ -123,6 +137,8 @@ pub(super) fn check(report: &mut Report<'_>) {
         check_update(report, service);
         check_steering(report, service);
         check_compose_promises(report, service);
+        check_unchecked(report, service, &replicas);
+        check_exited(report, service);
         match replicas.slots.iter().find_map(|slot| slot.crash_loop(service, report.now)) {
             Some(last) => add_crash_loop(report, service, &replicas, last),
             None => {
@@ -230,6 +246,23 @@ fn check_replicas<'a>(report: &mut Report<'a>, service: &'a Service, replicas: &
     if service.is_replacing_tasks() && running > 0 && missing.len() <= replaced_at_once {
         return;
     }
+    let is_deployed_now = state.stack_of(&service.spec.container).is_some_and(|stack| {
+        stack.rollout.as_ref().is_some_and(|rollout| rollout.applied.contains_key(name))
+            && stack.revisions.last().is_some_and(|last| last.state == StackState::Deploying)
+    });
+    let is_changing = service.update.state == UpdateState::Updating || is_deployed_now;
+    if is_changing && missing.iter().all(|slot| slot.is_starting(state, service, report.now)) {
+        report.add(Finding {
+            severity: Severity::Info,
+            summary: format!(
+                "service {name} is being deployed: {running} of {} replicas run",
+                replicas.wanted()
+            ),
+            command: format!("ctl service ps {name}"),
+            ..warning("replicas", "service", name)
+        });
+        return;
+    }
     for node in missing.iter().filter_map(|slot| slot.stranded(state)?.node) {
         report.stranded.entry(node).or_default().insert(name);
     }
@@ -244,6 +277,43 @@ fn check_replicas<'a>(report: &mut Report<'a>, service: &'a Service, replicas: &
         is_symptom: missing.iter().all(|slot| slot.stranded(state).is_some()),
         ..warning("replicas", "service", name)
     });
+}
+
+/// Replicas that serve although their health check cannot run.
+fn check_unchecked(report: &mut Report<'_>, service: &Service, replicas: &Replicas<'_>) {
+    let name = &service.spec.name;
+    let mut running = replicas.slots.iter().filter_map(|slot| slot.running);
+    let Some(task) = running.find(|task| !task.missing_check_program.is_empty()) else { return };
+
+    report.add(Finding {
+        summary: format!(
+            "service {name} runs unchecked: its health check needs {}, which is not in its image",
+            task.missing_check_program
+        ),
+        command: "ctl deploy  # after changing its healthcheck, or adding the program to its image"
+            .to_owned(),
+        since: task.running_since,
+        ..warning("health-check", "service", name)
+    });
+}
+
+/// A program that ran for a while and ended well may have been meant to be restarted.
+fn check_exited(report: &mut Report<'_>, service: &Service) {
+    let name = &service.spec.name;
+    let newest = report.state.tasks_of_service(&service.id).max_by_key(|task| task.made_in);
+    let Some(task) = newest.filter(|task| task.is_done && run_time(task) >= crate::spec::restart::STABLE)
+    else {
+        return;
+    };
+
+    let finding = Finding {
+        summary: format!(
+            "service {name} has exited with code 0 and stays stopped, as under Compose; `restart: always` keeps it running"
+        ),
+        command: format!("ctl service update --force {name}"),
+        ..warning("exited", "service", name)
+    };
+    report.add_incident(finding, task.since);
 }
 
 /// A job has failed until a later run succeeds.
@@ -311,6 +381,8 @@ fn check_update(report: &mut Report<'_>, service: &Service) {
         // If its update fails, so does the deploy.
         return;
     }
+    let redeploy = stack.and_then(|stack| stack.redeploy.as_ref());
+    let is_accepted = redeploy.is_some_and(|redeploy| redeploy.at >= update.started_at);
     let is_of_stack = |finding: &Finding| {
         finding.object_type == "stack" && stack.is_some_and(|stack| stack.name == finding.object)
     };
@@ -324,7 +396,9 @@ fn check_update(report: &mut Report<'_>, service: &Service) {
         }),
         // A rollback that a user asks for makes a new revision; an automatic one returns to the old number.
         (UpdateState::RollingBack | UpdateState::RolledBack, Some(failed))
-            if failed.spec_version > service.spec_version && !report.findings.iter().any(is_of_stack) =>
+            if failed.spec_version > service.spec_version
+                && !is_accepted
+                && !report.findings.iter().any(is_of_stack) =>
         {
             let finding = Finding {
                 summary: format!(
@@ -342,7 +416,7 @@ fn check_update(report: &mut Report<'_>, service: &Service) {
 
 fn check_stacks(report: &mut Report<'_>) {
     for stack in report.state.stacks() {
-        let Some(last) = stack.revisions.last() else { continue };
+        let Some(last) = stack.revisions.last().filter(|_| !stack.is_redeployed()) else { continue };
         let name = &stack.name;
         let finding = |outcome: &str| Finding {
             summary: format!("the deploy of stack {name} {outcome}: {}", last.message),

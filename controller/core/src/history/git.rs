@@ -20,6 +20,7 @@ pub(super) fn record(state: &State, command: &Command) -> Option<Record> {
         Step::Unfollow => return Some(Record::new("stack", stack, "unfollow", "no longer follows git")),
         Step::Start { id, .. } | Step::End { id, .. } => id,
         Step::Retry
+        | Step::Redeploy { .. }
         | Step::Reported { .. }
         | Step::Close { .. }
         | Step::Hold { .. }

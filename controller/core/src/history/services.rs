@@ -146,7 +146,7 @@ fn stack_step(state: &State, name: &str, step: &StackStep) -> Option<Record> {
         record.with("revision", &number.to_string())
     };
     Some(match (last.state, last.restores) {
-        _ if matches!(step, StackStep::Advance { .. }) => return None,
+        _ if matches!(step, StackStep::Advance { .. } | StackStep::Redeploy { .. }) => return None,
         (StackState::Removing, _) => return None,
         (StackState::Deploying, Some(to)) => record("rollback", &format!("is rolling back to revision {to}")),
         (StackState::Deploying, None) => record("deploy", &format!("is deploying revision {number}")),

@@ -86,6 +86,9 @@ pub struct Source {
     pub env_secret: Option<FileId>,
     pub registry_secret: Option<FileId>,
     pub forge: Option<Forge>,
+    /// As it was given; empty if it follows from `url`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub forge_url: String,
     pub sets_status: bool,
     pub interval: Duration,
     pub max_bytes: u64,
@@ -110,6 +113,7 @@ impl Source {
             env_secret: None,
             registry_secret: None,
             forge: None,
+            forge_url: String::new(),
             sets_status: false,
             interval: Duration::from_secs(60),
             max_bytes: 2 << 30,
@@ -268,6 +272,8 @@ pub enum Step {
     Unfollow,
     /// Has the branch and failed pull requests run again, and accepts a force push.
     Retry,
+    /// Has the commit of the branch, or those of all pull requests, run again. Since generation 22.
+    Redeploy { of_previews: bool },
     /// Starts a run and its session. Refused while its target has another.
     Start { id: String, target: Target, commit: Commit, node: NodeId },
     /// Ends them.

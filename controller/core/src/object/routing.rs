@@ -68,6 +68,9 @@ pub struct RouteSettings {
     /// Whether to keep to Let's Encrypt's rate limits; `None` chooses by the directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acme_rate_limits: Option<bool>,
+    /// A route of a Compose file that names no host gets one below this domain; empty for none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub default_domain: String,
 }
 
 /// The credentials that bind an ACME account to a customer of the directory's operator (RFC 8555, 7.3.4).
@@ -278,6 +281,7 @@ impl RoutingChange {
     #[must_use]
     pub fn generation(&self) -> u32 {
         match self {
+            Self::Settings(new) if !new.default_domain.is_empty() => crate::generation::VARIABLES,
             Self::Settings(new) if new.acme_binding.is_some() || new.acme_rate_limits.is_some() => 7,
             Self::Renew(_) | Self::Edits { .. } => 7,
             Self::Dashboard { .. } => DashboardUrl::GENERATION,

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::ServiceId,
-    object::{Sealed, TaskFile, git::Commit},
+    object::{Sealed, TaskFile, git::Commit, variables},
     refusal::Refusal,
     spec::{NetworkSpec, ServiceSpec},
     time::Timestamp,
@@ -30,6 +30,20 @@ pub struct Stack {
     pub revisions: Vec<StackRevision>,
     /// The progress of the newest revision, until it has an outcome.
     pub rollout: Option<Rollout>,
+    /// The last deploy that changed nothing, until a later revision has worked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redeploy: Option<Redeploy>,
+}
+
+/// A deploy that found the stack as wanted, and so made no revision. The revert of a commit that was rolled back is one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redeploy {
+    /// The number of the newest revision at that time.
+    pub after: u64,
+    /// What was deployed, if that is in git.
+    pub commit: Option<Commit>,
+    /// When it was deployed.
+    pub at: Timestamp,
 }
 
 /// One deploy, rollback or removal.
@@ -55,6 +69,9 @@ pub struct StackRevision {
     /// What it deploys, if that is in git.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<Commit>,
+    /// `None` if its client did not know variables.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variables: Option<variables::Deployed>,
 }
 
 impl StackRevision {
@@ -206,6 +223,13 @@ pub enum StackStep {
         /// Why.
         reason: String,
     },
+    /// Records a deploy that changes nothing. Since generation 22.
+    Redeploy {
+        /// What was deployed, if that is in git.
+        commit: Option<Commit>,
+        /// Replaces those of the current revision.
+        variables: Option<variables::Deployed>,
+    },
     /// Gives the revision its outcome.
     Finish {
         /// Services that could not be restored.
@@ -233,6 +257,31 @@ impl Stack {
         self.deployed().next()
     }
 
+    /// The current revision; before there is one, the first deploy that has failed and left its services running.
+    #[must_use]
+    pub fn running_revision(&self) -> Option<&StackRevision> {
+        let has_left_services = |revision: &&StackRevision| {
+            revision.state == StackState::Failed && !revision.content.services.is_empty()
+        };
+        self.current().or_else(|| self.revisions.iter().rfind(has_left_services))
+    }
+
+    /// The commit that the stack runs.
+    #[must_use]
+    pub fn live_commit(&self) -> Option<&Commit> {
+        match &self.redeploy {
+            Some(redeploy) => redeploy.commit.as_ref(),
+            None => self.current()?.commit.as_ref(),
+        }
+    }
+
+    /// Whether a deploy has found the stack as wanted since its last revision.
+    #[must_use]
+    pub fn is_redeployed(&self) -> bool {
+        let last = self.revisions.last().map(|revision| revision.number);
+        self.redeploy.as_ref().is_some_and(|redeploy| Some(redeploy.after) == last)
+    }
+
     /// What the revision in progress leads to, or undoing it.
     #[must_use]
     pub fn wanted(&self) -> Option<&StackContent> {
@@ -244,11 +293,7 @@ impl Stack {
     /// Whether no deploy has worked yet, and one that failed has left its services running.
     #[must_use]
     pub fn is_unfinished(&self) -> bool {
-        self.current().is_none()
-            && self
-                .revisions
-                .iter()
-                .any(|revision| revision.state == StackState::Failed && !revision.content.services.is_empty())
+        self.current().is_none() && self.running_revision().is_some()
     }
 
     /// The revisions that worked, the newest first.
@@ -273,6 +318,15 @@ impl Stack {
             .map(|revision| &revision.content)
             .chain(before)
             .flat_map(|content| &content.files)
+    }
+}
+
+impl StackService {
+    /// Whether it is a job that Compose's `pre_start` has made. No rollback runs such a job: an old migration may not
+    /// understand what a newer one has done.
+    #[must_use]
+    pub fn is_pre_start(&self) -> bool {
+        self.spec.mode.is_job() && self.spec.labels.contains_key(container_spec::task::PRE_START_LABEL)
     }
 }
 

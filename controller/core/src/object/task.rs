@@ -252,6 +252,12 @@ pub struct Task {
     /// The autoscaler is about to remove it: it gets no new connections, and finishes those that it has.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_draining: bool,
+    /// When it stopped taking connections, because the controllers wanted it to stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_requested_at: Option<Timestamp>,
+    /// See [`crate::TaskStatus::missing_check_program`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub missing_check_program: String,
 }
 
 impl Task {

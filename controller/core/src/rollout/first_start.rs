@@ -12,7 +12,8 @@ use crate::{Desired, Service, State, Task, TaskState, Timestamp, generation};
 const START_FAILURES: std::ops::RangeInclusive<i32> = 125..=127;
 
 /// Whether the deploy in progress has nothing to return to. If it fails, its services stay.
-pub(super) fn is_first_deploy(state: &State, stack: &Stack) -> bool {
+#[must_use]
+pub fn is_first_deploy(state: &State, stack: &Stack) -> bool {
     let was_empty = stack.rollout.as_ref().is_some_and(|rollout| rollout.before.services.is_empty());
     state.records(generation::COMPOSE) && (was_empty || stack.is_unfinished())
 }

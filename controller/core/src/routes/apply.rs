@@ -174,6 +174,11 @@ fn check(settings: &RouteSettings) -> Result<(), SpecError> {
             url.is_empty() || is_word(url) && url.starts_with("https://"),
             "must be an https URL",
         ),
+        (
+            "default_domain",
+            settings.default_domain.is_empty() || container_spec::route::is_domain(&settings.default_domain),
+            "must be a name such as apps.example.com, without a scheme or port",
+        ),
         ("acme_ca", acme_ca.len() <= MAX_CA, "must be at most 64 KiB"),
         (
             "acme_email",

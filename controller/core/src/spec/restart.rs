@@ -32,7 +32,7 @@ pub struct RestartPolicy {
     pub max_attempts: u32,
     /// Seconds from the first attempt until they are counted anew; 0: never.
     pub window_seconds: u32,
-    /// A task that exits with code 0 while its stack is being deployed has completed, whatever the condition.
+    /// A task that exits with code 0 has completed, whatever the condition: during its deploy, or later if it is no server.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_complete: bool,
 }

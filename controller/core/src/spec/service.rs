@@ -236,6 +236,15 @@ impl ServiceSpec {
         self.routes.iter().find(|route| route.redirect.is_none())
     }
 
+    /// Whether it states a health check. Its image may have one too.
+    #[must_use]
+    pub fn has_health_check(&self) -> bool {
+        self.options
+            .health
+            .as_ref()
+            .is_some_and(|health| health.test.first().is_some_and(|kind| kind != "NONE"))
+    }
+
     /// The ports on which routers expect its tasks to listen, in ascending order.
     #[must_use]
     pub fn route_ports(&self) -> Vec<u16> {

@@ -17,6 +17,7 @@ use crate::object::sign_on::SignOn;
 use crate::object::source::Followed;
 use crate::object::start_check::StartCheck;
 use crate::object::trust::Trust;
+use crate::object::variables::Variables;
 use crate::object::{
     AttachedContainer, AuditEntry, Cluster, Controller, DataLocation, File, Network, Node, Service, Stack,
     Task, TaskSpec, Token, User, Volume,
@@ -80,6 +81,8 @@ pub(super) struct Dump {
     follows: Table<String, Follow>,
     #[serde(skip_serializing_if = "is_unused")]
     start_checks: Table<String, StartCheck>,
+    #[serde(skip_serializing_if = "is_unused")]
+    variables: Table<String, Variables>,
     #[serde(rename = "volumes", skip_serializing_if = "Vec::is_empty")]
     locations: Vec<Arc<DataLocation>>,
     #[serde(rename = "cluster_volumes", skip_serializing_if = "Vec::is_empty")]
@@ -121,6 +124,7 @@ impl From<State> for Dump {
             previews: state.previews,
             follows: state.follows,
             start_checks: state.start_checks,
+            variables: state.variables,
             followed: state.followed.iter().map(|(id, last)| (*id, last.clone())).collect(),
             tokens: state.tokens.values().cloned().collect(),
             controllers: state.controllers.values().cloned().collect(),
@@ -160,6 +164,7 @@ impl TryFrom<Dump> for State {
             previews: dump.previews,
             follows: dump.follows,
             start_checks: dump.start_checks,
+            variables: dump.variables,
             followed: dump.followed.into_iter().collect(),
             last_controller: dump.last_controller,
             slot_nodes: dump.slot_nodes.into_iter().collect(),

@@ -269,6 +269,33 @@ impl State {
             || self.tasks_in_slot(&task.service, task.slot).any(|earlier| earlier.is_done)
     }
 
+    /// Whether an exit with code 0 is the end of a task's work although its deploy is over, as under Compose. It is not for a
+    /// server, nor where the file relies on Swarm's restarts.
+    pub(crate) fn may_complete_later(&self, task: &Task) -> bool {
+        let Some(service) = self.service(&task.service) else { return false };
+        let spec = &service.spec;
+
+        let is_server = !spec.ports.is_empty() || !spec.routes.is_empty() || spec.has_health_check();
+        let is_for_swarm = spec.mode.is_global()
+            || spec.max_replicas() != 1
+            || spec.update != crate::UpdatePolicy::default()
+            || !spec.container.placement_constraints.is_empty();
+        let was_restarted_before = self
+            .tasks_in_slot(&task.service, task.slot)
+            .any(|earlier| earlier.id != task.id && earlier.state == crate::TaskState::Complete);
+        // Older agents do not say whether somebody has stopped it.
+        let has_current_agent = task
+            .node
+            .and_then(|id| self.node(&id))
+            .is_some_and(|node| node.description.agent_generation >= crate::generation::VARIABLES);
+
+        spec.restart.may_complete
+            && task.desired == crate::Desired::Running
+            && has_current_agent
+            && self.records(crate::generation::VARIABLES)
+            && !(is_server || is_for_swarm || was_restarted_before)
+    }
+
     /// Whether a task is the cluster's record that a job, or a stack's service that ends, has done its work. Without it the
     /// work would be done again. A global job has one slot for each node, which goes with that node.
     #[must_use]

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     ids::ServiceId,
+    object::variables::{Owner, Variables},
     object::{STACK_LABEL, Service, Stack, git::Follow, preview::Preview, start_check::StartCheck},
     spec::ContainerSpec,
     state::State,
@@ -71,6 +72,12 @@ impl State {
     /// Those of all stacks, by name.
     pub fn start_checks(&self) -> impl Iterator<Item = (&String, &Arc<StartCheck>)> {
         self.start_checks.iter()
+    }
+
+    /// The variables of a stack, or of its previews.
+    #[must_use]
+    pub fn variables(&self, owner: &Owner) -> Option<&Arc<Variables>> {
+        self.variables.get(&owner.key())
     }
 
     /// The services that carry the label of a stack.

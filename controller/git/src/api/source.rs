@@ -62,6 +62,9 @@ pub(super) fn check(
             "only administrators may use --allow-http, or raise --max-size".to_owned(),
         ));
     }
+    if state.records(controller_core::generation::VARIABLES) {
+        source.forge_url.clone_from(&request.forge_url);
+    }
     if request.max_bytes != 0 {
         source.max_bytes = request.max_bytes;
     }
@@ -79,6 +82,52 @@ pub(super) fn check(
         });
     }
     Ok(source)
+}
+
+/// The request that would give a stack this source again.
+pub(super) fn options(state: &State, stack: &str, source: &Source) -> v1::FollowBranchRequest {
+    let name = |secret: Option<FileId>| {
+        secret.and_then(|id| state.file(&id)).map(|file| file.name.clone()).unwrap_or_default()
+    };
+    let previews = source.previews.as_ref().map(|previews| v1::PullRequestPreviews {
+        data_from: previews.data_from.clone(),
+        domain: previews.domain.clone(),
+        env_secret: name(previews.env_secret),
+        max_previews: previews.max_previews,
+    });
+
+    v1::FollowBranchRequest {
+        stack: stack.to_owned(),
+        url: source.url.clone(),
+        branch: source.branch.clone(),
+        user: state.user_name(source.user.as_str()).unwrap_or_default().to_owned(),
+        files: source.files.clone(),
+        profiles: source.profiles.clone(),
+        credential: name(source.credential),
+        ssh_key: name(source.ssh_key),
+        known_hosts: source.known_hosts.clone(),
+        ca: source.ca.clone(),
+        env_secret: name(source.env_secret),
+        registry_secret: name(source.registry_secret),
+        forge_url: source.forge_url.clone(),
+        interval_seconds: u32::try_from(source.interval.as_secs()).unwrap_or(u32::MAX),
+        max_bytes: source.max_bytes,
+        allow_force_push: source.allow_force_push,
+        allow_http: [&source.url, &source.forge_url].iter().any(|url| url.starts_with("http://")),
+        previews,
+        no_status: source.credential.is_some() && !source.sets_status,
+    }
+}
+
+pub(super) fn shared_env_warning(source: &Source) -> Option<String> {
+    let of_previews = source.previews.as_ref()?.env_secret?;
+    if source.env_secret != Some(of_previews) {
+        return None;
+    }
+    Some(
+        "previews get the same secret as the stack itself, so every pull request can read its passwords"
+            .to_owned(),
+    )
 }
 
 fn check_values(request: &v1::FollowBranchRequest) -> Result<(), ApiError> {

@@ -20,7 +20,7 @@ const MAX_FINDINGS: usize = 8;
 /// Longer ranges are for ports that a program opens on demand.
 const MAX_RANGE: u16 = 4;
 
-pub(super) async fn explain(context: &Context, names: &BTreeSet<String>) -> Vec<String> {
+pub(super) async fn explain(context: &Context, names: &BTreeSet<String>) -> v1::ExplainAddressesResponse {
     let state = context.store.state();
     let services: Vec<&Service> =
         names.iter().filter_map(|name| state.service_by_name(name)).map(AsRef::as_ref).collect();
@@ -35,11 +35,26 @@ pub(super) async fn explain(context: &Context, names: &BTreeSet<String>) -> Vec<
         check => check == "node-setup",
     };
     let findings = status::findings(context).into_iter().filter(is_cause).take(MAX_FINDINGS);
-    closed.into_iter().flatten().flatten().chain(findings.map(|finding| finding.summary)).collect()
+
+    let mut answer = v1::ExplainAddressesResponse::default();
+    for (service, closed) in services.iter().zip(closed) {
+        let Some(ClosedPorts { warnings, listens_nowhere }) = closed else { continue };
+        answer.warnings.extend(warnings);
+        if listens_nowhere {
+            answer.not_listening.push(service.spec.name.clone());
+        }
+    }
+    answer.warnings.extend(findings.map(|finding| finding.summary));
+    answer
+}
+
+struct ClosedPorts {
+    warnings: Vec<String>,
+    listens_nowhere: bool,
 }
 
 /// The published ports on which one of its tasks does not listen; `None` if there is none to ask.
-async fn closed_ports(context: &Context, state: &State, service: &Service) -> Option<Vec<String>> {
+async fn closed_ports(context: &Context, state: &State, service: &Service) -> Option<ClosedPorts> {
     let single = |range: &PublishedPort, offset: u16| PublishedPort {
         published: range.published.saturating_add(offset),
         target: range.target.saturating_add(offset),
@@ -73,7 +88,10 @@ async fn closed_ports(context: &Context, state: &State, service: &Service) -> Op
                     port.published, service.spec.name, port.target
                 )
             };
-            return Some(ports.iter().map(warning).collect());
+            return Some(ClosedPorts {
+                warnings: ports.iter().map(warning).collect(),
+                listens_nowhere: addresses.is_empty(),
+            });
         }
         sleep(POLL).await;
     }

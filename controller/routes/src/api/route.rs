@@ -168,6 +168,7 @@ fn settings(context: &Context) -> v1::RouteSettings {
             .unwrap_or_default(),
         acme_eab_key_id: settings.acme_binding.map(|binding| binding.key_id).unwrap_or_default(),
         acme_rate_limits: rate_limits.to_owned(),
+        default_domain: settings.default_domain,
     }
 }
 
@@ -217,7 +218,10 @@ fn changed(
             })
         }
     };
+    // People copy the name from their wildcard record in DNS.
+    let domain = |name: String| name.trim().trim_start_matches("*.").trim_matches('.').to_ascii_lowercase();
     Ok(RouteSettings {
+        default_domain: request.default_domain.map_or(old.default_domain, domain),
         router_label: request.router_label.unwrap_or(old.router_label),
         acme_directory: request.acme_directory.unwrap_or(old.acme_directory),
         acme_ca: request.acme_ca.unwrap_or(kept_ca),

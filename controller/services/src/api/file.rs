@@ -112,12 +112,16 @@ async fn update(
             let newest = file_value::open(&context.ca, file, file.newest());
             newest.is_none_or(|newest| newest != value.data)
         };
-        if request.value.is_some() {
+        let given = match request.from_version {
+            0 => request.value.clone(),
+            number => Some(earlier_value(context, file, number)?),
+        };
+        if given.is_some() {
             access::check_file(&state, caller, file)?;
             reach::check(&context.volumes, &state, caller, access::services_with(&state, file).collect())
                 .await?;
         }
-        let value = request.value.as_ref().filter(is_new);
+        let value = given.as_ref().filter(is_new);
         let number = file.newest() + 1;
         let value =
             value.map(|value| version(&context.ca, kind, &file.id, number, &value.data, file.is_template()));
@@ -134,6 +138,12 @@ async fn update(
         }
     }
     Err(ApiError::NotLeading)
+}
+
+fn earlier_value(context: &Context, file: &File, number: u64) -> Result<v1::FileValue, ApiError> {
+    let data = file_value::open(&context.ca, file, number);
+    let missing = || ApiError::not_found("version", &format!("{number} of {} {}", file.kind, file.name));
+    Ok(v1::FileValue { data: data.ok_or_else(missing)? })
 }
 
 /// The file as it is now, and who is updated because it has this version.

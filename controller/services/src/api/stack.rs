@@ -10,6 +10,7 @@ mod plan;
 mod preview;
 mod rights;
 mod start_check;
+mod variables;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +22,8 @@ use controller_base::clock::clock;
 use controller_base::pace;
 use controller_consensus::store::ProposeError;
 use controller_core::access::{Action, Kind, Object};
-use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
+use controller_core::rollout::first_start;
+use controller_core::{Command, Refusal, Stack, StackRevision, StackState, StackStep, State};
 use controller_volumes::api::cluster_volume;
 use controller_volumes::record;
 use proto::v1::stacks_server::Stacks;
@@ -32,7 +34,7 @@ use tonic::{Request, Response, Status};
 
 use crate::Context;
 
-pub(super) use self::plan::plan_updates;
+pub(super) use self::plan::{plan_updates, user_name};
 pub(crate) use self::start_check::Planned;
 
 /// The shortest time between two snapshots of a watched stack.
@@ -63,7 +65,12 @@ impl Stacks for StacksApi {
         let caller = Caller::of(request.extensions())?;
         let plan =
             plan::plan(&self.context, &caller, request.into_inner().change.unwrap_or_default()).await?;
-        let differences = plan.revision.differences.iter().map(convert::difference).collect();
+        let state = self.context.store.state();
+        let differences = plan.revision.differences.iter().map(|difference| v1::StackDifference {
+            has_data: plan.removes_writer(&state, difference),
+            ..convert::difference(difference)
+        });
+        let differences = differences.collect();
         Ok(Response::new(v1::PlanStackResponse {
             version: plan.version,
             differences,
@@ -85,7 +92,7 @@ impl Stacks for StacksApi {
         request: Request<v1::CancelDeployRequest>,
     ) -> Reply<v1::CancelDeployResponse> {
         let caller = Caller::of(request.extensions())?;
-        let revision = cancel(&self.context, &caller, &request.get_ref().stack).await?;
+        let revision = cancel(&self.context, &caller, request.get_ref()).await?;
         Ok(Response::new(v1::CancelDeployResponse { revision }))
     }
 
@@ -155,6 +162,9 @@ impl Stacks for StacksApi {
 /// A stack as this user may see it.
 fn shown(state: &State, caller: &Caller, stack: &Stack) -> v1::Stack {
     let mut shown = convert::stack(state, stack, clock());
+    let in_progress =
+        stack.revisions.last().filter(|last| stack.rollout.is_some() && last.state != StackState::Removing);
+    shown.is_callers_deploy = in_progress.is_some_and(|revision| revision.user == user_name(state, caller));
     for service in &mut shown.services {
         let name = service.spec.as_ref().map_or("", |spec| &spec.name);
         if !caller.may(state, Action::ReadEnv, &Object::named(state, Kind::Service, name)) {
@@ -210,8 +220,9 @@ async fn begin(
     // Where data is stays true, whatever becomes of the deploy.
     record::record_volumes(&context.volumes, std::mem::take(&mut plan.data)).await?;
     let extension = plan.extension();
+    let redeploy = plan.redeploy(&context.store.state());
     let Some(command) = plan.into_command() else {
-        if let Some(command) = extension {
+        for command in redeploy.into_iter().chain(extension) {
             context.store.propose_as(caller, command).await?;
         }
         return Ok(v1::ChangeStackResponse { revision: 0, warnings });
@@ -221,15 +232,36 @@ async fn begin(
 }
 
 /// Answers the number of the revision that is undone.
-async fn cancel(context: &Context, caller: &Caller, name: &str) -> Result<u64, Status> {
+async fn cancel(
+    context: &Context,
+    caller: &Caller,
+    request: &v1::CancelDeployRequest,
+) -> Result<u64, Status> {
+    let name = &request.stack;
     for _ in 0..ATTEMPTS {
         let state = context.store.state();
         let stack = find(&state, name)?;
         let Some(revision) = stack.revisions.last().filter(|last| last.state == StackState::Deploying) else {
             return Err(Status::failed_precondition(format!("stack {name} has no deploy in progress")));
         };
-        let step = StackStep::Undo { reason: format!("cancelled by {}", plan::user_name(&state, caller)) };
-        let name = name.to_owned();
+
+        let user = user_name(&state, caller);
+        if request.to_replace && revision.user != user {
+            return Err(ApiError::from(Refusal::StackBusy {
+                stack: name.clone(),
+                user: revision.user.clone(),
+            })
+            .into());
+        }
+        let reason = format!("{} {user}", StackRevision::CANCELLED_BY);
+        // An undo would kill a database that is initialising its data.
+        let step = if request.to_replace && first_start::is_first_deploy(&state, &stack) {
+            StackStep::Fail { reason }
+        } else {
+            StackStep::Undo { reason }
+        };
+
+        let name = name.clone();
         let version = stack.version;
         let command = Command::ChangeStack { name, version, step, commands: Vec::new(), at: clock() };
         match context.store.propose_as(caller, command).await {

@@ -58,15 +58,25 @@ pub(super) async fn channel(host: &Destination, peer: Peer) -> Result<Option<Cha
 
 pub(super) fn no_cluster(host: &Destination) -> CommandError {
     CommandError::new(Kind::Environment, format!("ctl on {host} has no current context for a cluster"))
-        .hint("create one there, as that user:  ctl context create NAME --bundle DIRECTORY")
+        .hint("log in to a manager, as root or as a user who may use sudo without a password")
+        .hint("or create one there, as that user:  ctl context create NAME --bundle DIRECTORY")
 }
 
 async fn dial(host: &Destination, peer: Peer) -> Result<Option<Session>, CommandError> {
-    let (line, what) = match peer {
-        Peer::Agent => (ssh::as_root("ctl system dial-stdio --to agent"), "reach the agent"),
-        Peer::Cluster => ("ctl system dial-stdio --to cluster".to_owned(), "reach the cluster"),
-    };
-    let mut session = host.start(&line)?;
+    if peer == Peer::Agent {
+        return run(host, peer, &ssh::as_root("ctl system dial-stdio --to agent")).await;
+    }
+
+    let line = "ctl system dial-stdio --to cluster";
+    match run(host, peer, line).await? {
+        // On a manager, root has a context without having made one. Without sudo, the first answer stands.
+        None if !host.is_root() => Ok(run(host, peer, &ssh::as_root(line)).await.unwrap_or(None)),
+        session => Ok(session),
+    }
+}
+
+async fn run(host: &Destination, peer: Peer, line: &str) -> Result<Option<Session>, CommandError> {
+    let mut session = host.start(line)?;
     for _ in 0..MAX_GREETINGS {
         match ssh::line(&mut session.output).await {
             Some(line) if line.ends_with(READY) => return Ok(Some(session)),
@@ -81,6 +91,7 @@ async fn dial(host: &Destination, peer: Peer) -> Result<Option<Session>, Command
     let is_missing = ending.code == Some(NOT_FOUND);
     // The login worked, so the host has no agent, or sudo refused.
     let no_agent = (peer == Peer::Agent && !ending.is_connection_failure()).then_some(Reason::NoAgent);
+    let what = if peer == Peer::Agent { "reach the agent" } else { "reach the cluster" };
     let error = ending.error(what).of_kind(Kind::Unavailable).because(no_agent);
     Err(if is_missing { error.hint("the host needs the package roadstead-ctl") } else { error })
 }

@@ -33,6 +33,14 @@ pub(super) async fn of(directory: &Path) -> Option<GitCommit> {
     })
 }
 
+/// Whether git has this file.
+pub(super) async fn is_tracked(file: &Path) -> bool {
+    let Some((directory, name)) = file.parent().zip(file.file_name().and_then(|name| name.to_str())) else {
+        return false;
+    };
+    git(directory, &["--literal-pathspecs", "ls-files", "--error-unmatch", "--", name]).await.is_some()
+}
+
 async fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
     let mut command = tokio::process::Command::new("git");
     command.args(["--no-optional-locks", "-c", "core.fsmonitor="]).args(arguments).current_dir(directory);

@@ -45,6 +45,23 @@ pub(super) struct Rewritten {
     pub(super) notes: Vec<String>,
 }
 
+/// If all hosts of the stack are directly below the cluster's default domain, those of its previews are too.
+pub(super) fn with_default_domain(
+    options: &PreviewOptions,
+    stack: &Translated,
+    domain: &str,
+) -> PreviewOptions {
+    let mut routes =
+        stack.spec.services.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.routes);
+    let are_below = routes.all(|route| route.host.split_once('.').is_some_and(|(_, rest)| rest == domain));
+
+    let mut options = options.clone();
+    if options.domain.is_empty() && are_below {
+        domain.clone_into(&mut options.domain);
+    }
+    options
+}
+
 pub(super) fn rewrite(stack: &mut Translated, preview: &Preview, options: &PreviewOptions) -> Rewritten {
     let name = stack_name(&preview.of, &preview.label);
     let routes = stack.spec.services.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.routes);

@@ -1,5 +1,6 @@
 //! Waits for the outcome of a stack's revision. The controllers carry it out, so ending the wait changes nothing.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use proto::v1::stack_revision::State;
@@ -17,6 +18,9 @@ use crate::service::awaits_promotion;
 use crate::target::Target;
 use crate::view::is_job;
 
+/// An excerpt of so many lines may have left something out.
+const LONG_LOG_LINES: usize = 4;
+
 /// A change of a stack that the controllers have started.
 #[derive(Debug)]
 pub struct Rollout {
@@ -28,11 +32,20 @@ pub struct Rollout {
     stacks: Stacks,
     /// Of the service that made the revision fail.
     last_log_lines: Vec<String>,
+    /// The services whose logs were reported while the revision still waited for them.
+    crashing: BTreeSet<String>,
 }
 
 impl Rollout {
     pub(super) fn new(client: &Client, stacks: Stacks, stack: String, revision: u64) -> Self {
-        Self { stack, revision, target: client.target.clone(), stacks, last_log_lines: Vec::new() }
+        Self {
+            stack,
+            revision,
+            target: client.target.clone(),
+            stacks,
+            last_log_lines: Vec::new(),
+            crashing: BTreeSet::new(),
+        }
     }
 
     /// Waits until the revision is deployed or waits only for a user to promote a canary, and returns the stack.
@@ -56,8 +69,13 @@ impl Rollout {
             _ => self.see_tasks(),
         };
         let message = format!("the deploy of {} failed: {}", self.stack, failed.message);
-        Err(CommandError { hints: self.last_log_lines, ..CommandError::new(Kind::NotConverged, message) }
-            .hint(next))
+        let mut error =
+            CommandError { hints: self.last_log_lines, ..CommandError::new(Kind::NotConverged, message) };
+        if error.hints.len() >= LONG_LOG_LINES {
+            error = error
+                .hint(format!("the whole log:  ctl stack logs --revision {} {}", self.revision, self.stack));
+        }
+        Err(error.hint(next))
     }
 
     /// Waits until a cancelled revision is rolled back, and returns the stack as it runs then.
@@ -120,6 +138,7 @@ impl Rollout {
             if has_failed && self.last_log_lines.is_empty() {
                 self.last_log_lines = read_logs(&self.target, &stack, revision).await.unwrap_or_default();
             }
+            let log = self.logs_of_new_crashes(&stack, revision).await;
             let message = match revision.state() {
                 State::Deploying if stops_at_canary(&stack, revision) => return Ok(Some(stack)),
                 State::Deploying | State::Removing => stack.progress.clone(),
@@ -127,16 +146,52 @@ impl Rollout {
                 State::RollingBack => format!("rolling back: {}", stack.progress),
                 State::Deployed | State::RolledBack | State::Failed => return Ok(Some(stack)),
             };
-            if !message.is_empty() {
+            if !message.is_empty() || !log.is_empty() {
                 let services = || stack.services.iter();
                 report(Progress {
                     done: services().map(|service| u64::from(service.running + service.completed)).sum(),
                     wanted: services().map(|service| u64::from(service.wanted)).sum(),
                     message: &message,
+                    log: &log,
                 });
             }
         }
     }
+
+    /// The logs of the services that have crashed twice, and that the deploy goes on waiting for. Each is returned once.
+    async fn logs_of_new_crashes(&mut self, stack: &Stack, revision: &StackRevision) -> Vec<String> {
+        let mut lines = Vec::new();
+        if revision.state() != State::Deploying || stack.progress.is_empty() {
+            return lines;
+        }
+
+        for name in failing_services(stack, revision) {
+            if !self.crashing.contains(name)
+                && let Ok(mut control) = self.target.control().await
+            {
+                let log = last_log_lines(&mut control, name, revision.started_at_ms).await;
+                if !log.is_empty() {
+                    self.crashing.insert(name.clone());
+                    lines.extend(log);
+                }
+            }
+        }
+        lines
+    }
+}
+
+/// The names of the services of a revision that the controllers regard as failed.
+pub(super) fn failing_services<'a>(
+    stack: &'a Stack,
+    revision: &'a StackRevision,
+) -> impl Iterator<Item = &'a String> {
+    let has_failed = |service: &&Service| {
+        service.convergence.as_ref().is_some_and(|it| it.state() == convergence::State::Failed)
+    };
+    let names =
+        stack.services.iter().filter(has_failed).flat_map(|service| &service.spec).map(|spec| &spec.name);
+
+    names.filter(|name| revision.differences.iter().any(|difference| difference.name == **name))
 }
 
 /// Whether all that a deploy waits for is a user who promotes a canary.

@@ -1,19 +1,25 @@
 //! The Compose key `x-route`: one route or a list of them, written as for `ctl service create --route`. The `compose`
 //! crate has brought mappings into that form.
 
-use compose::Translated;
-use container_spec::route::{Route, Tls};
+use compose::{Translated, with_default_host};
+use container_spec::route::{Route, Tls, host_below};
 use proto::v1::ServiceSpec;
 
 use crate::error::{CommandError, Kind};
 use crate::project::Project;
 use crate::project::model::{Model, Routes, Service};
 
-/// Gives the services their routes.
-pub(super) fn add(project: &Project, stack: &mut Translated) -> Result<(), CommandError> {
+/// Gives the services their routes. `deployed` are the services that the stack has now.
+pub(super) fn add(
+    project: &Project,
+    stack: &mut Translated,
+    deployed: &[ServiceSpec],
+) -> Result<(), CommandError> {
+    let default_hosts = DefaultHosts::new(project, stack, deployed);
+
     for (key, name) in &stack.names.clone() {
         let Some(service) = project.model.services.get(key) else { continue };
-        let routes = of_service(&project.model, stack, service)
+        let routes = of_service(&project.model, stack, service, |text| default_hosts.complete(key, text))
             .map_err(|why| project.locate(key, "x-route", CommandError::new(Kind::Invalid, why)))?;
         let mut specs = stack.spec.services.iter_mut().filter_map(|service| service.spec.as_mut());
         if let Some(spec) = specs.find(|spec| spec.name == *name) {
@@ -23,19 +29,67 @@ pub(super) fn add(project: &Project, stack: &mut Translated) -> Result<(), Comma
     Ok(())
 }
 
-fn of_service(model: &Model, stack: &Translated, service: &Service) -> Result<Vec<Route>, String> {
-    let entries = match &service.routes {
-        None => &[],
-        Some(Routes::Many(entries)) => entries.as_slice(),
-        Some(Routes::One(entry)) => std::slice::from_ref(entry),
-        Some(Routes::Invalid(_)) => {
-            return Err(
-                "expected a text such as shop.example.com=8080, a mapping, or a list of them".to_owned()
-            );
+/// The hosts of routes that name none: `STACK.DOMAIN` for the main service and for routes with a path, and
+/// `SERVICE-STACK.DOMAIN` for others. A preview starts with the hosts of its stack, and gets its own later.
+struct DefaultHosts<'a> {
+    stack: &'a str,
+    domain: &'a str,
+    main_service: Option<&'a String>,
+}
+
+impl<'a> DefaultHosts<'a> {
+    fn new(project: &'a Project, stack: &Translated, deployed: &[ServiceSpec]) -> Self {
+        let name = project.files.preview().map_or(project.name(), |preview| &preview.of);
+        let domain = &project.of_cluster.default_domain;
+        let main_host = host_below(name, domain);
+
+        let needs_own_host = |service: &Service| {
+            let texts = service.routes.iter().flat_map(Routes::texts).flatten();
+            texts.filter(|text| !text.starts_with('/')).any(|text| with_default_host(text, "").is_some())
+        };
+        // The service that has the address keeps it, wherever another one is added to the file.
+        let has_main_host = |key: &String| {
+            let live = deployed.iter().filter(|spec| Some(&spec.name) == stack.names.get(key));
+            live.flat_map(|spec| &spec.routes).any(|route| route.host == main_host && route.path.is_empty())
+        };
+        let candidates = project.model.services.iter().filter(|(_, service)| needs_own_host(service));
+        let main_service = candidates
+            .map(|(key, _)| key)
+            .min_by_key(|key| (!has_main_host(key), project.files.position(&["services", key])));
+
+        Self { stack: name, domain, main_service }
+    }
+
+    /// The route, with a host if it has none.
+    fn complete(&self, service: &String, route: &str) -> Result<String, String> {
+        let is_main = route.starts_with('/') || self.main_service == Some(service);
+        let name = if is_main { self.stack.to_owned() } else { format!("{service}-{}", self.stack) };
+
+        match with_default_host(route, &host_below(&name, self.domain)) {
+            None => Ok(route.to_owned()),
+            Some(_) if self.domain.is_empty() => {
+                Err("it names no host, and the cluster has no default domain; write \
+                 HOST=PORT, or set one:  ctl route update --default-domain apps.example.com"
+                    .to_owned())
+            }
+            Some(completed) => Ok(completed),
         }
-    };
+    }
+}
+
+fn of_service(
+    model: &Model,
+    stack: &Translated,
+    service: &Service,
+    complete: impl Fn(&str) -> Result<String, String>,
+) -> Result<Vec<Route>, String> {
+    let Some(routes) = &service.routes else { return Ok(Vec::new()) };
+    let entries = routes
+        .texts()
+        .ok_or("expected a port, a text such as shop.example.com=8080, a mapping, or a list of them")?;
+
     let read = |text: &String| {
-        let mut route = text.parse::<Route>().map_err(|error| error.to_string())?;
+        let mut route = complete(text)?.parse::<Route>().map_err(|error| error.to_string())?;
         if route.redirect.is_none() {
             route.port = route.port.or_else(|| only_port(service));
         }
@@ -98,7 +152,54 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let yaml = format!("services: {{web: {{image: a, {keys}}}, auth: {{image: b}}}}\n{FILES}");
         let project = crate::project::tests::load(directory.path(), &yaml);
-        of_service(&project.model, &project.translate().unwrap(), &project.model.services["web"])
+        of_service(&project.model, &project.translate().unwrap(), &project.model.services["web"], |text| {
+            Ok(text.to_owned())
+        })
+    }
+
+    /// The routes of all services, in the order of their names.
+    fn with_domain(
+        domain: &str,
+        services: &str,
+        deployed: &[ServiceSpec],
+    ) -> Result<Vec<ServiceSpec>, String> {
+        let directory = tempfile::tempdir().unwrap();
+        let mut project = crate::project::tests::load(directory.path(), &format!("services: {services}"));
+        project.of_cluster.default_domain = domain.to_owned();
+
+        let mut stack = project.translate().unwrap();
+        add(&project, &mut stack, deployed).map_err(|error| error.message)?;
+        Ok(stack.spec.services.into_iter().flat_map(|service| service.spec).collect())
+    }
+
+    fn address(specs: &[ServiceSpec], service: &str) -> String {
+        let route = &specs.iter().find(|spec| spec.name == service).unwrap().routes[0];
+        format!("{}{}", route.host, route.path)
+    }
+
+    #[test]
+    fn a_port_alone_gets_a_host_below_the_default_domain() {
+        let services = "{web: {image: a, x-route: 3000}, admin: {image: a, x-route: 81}, api: {image: a, x-route: /api=82}}";
+        let specs = with_domain("apps.example", services, &[]).unwrap();
+
+        assert_eq!(address(&specs, "shop_web"), "shop.apps.example");
+        assert_eq!(address(&specs, "shop_admin"), "admin-shop.apps.example");
+        assert_eq!(address(&specs, "shop_api"), "shop.apps.example/api");
+        assert!(with_domain("", services, &[]).unwrap_err().contains("ctl route update --default-domain"));
+    }
+
+    #[test]
+    fn a_service_keeps_the_main_host_when_another_is_added_above_it() {
+        let deployed = with_domain("apps.example", "{web: {image: a, x-route: 80}}", &[]).unwrap();
+        let specs = with_domain(
+            "apps.example",
+            "{new: {image: a, x-route: 80}, web: {image: a, x-route: 80}}",
+            &deployed,
+        )
+        .unwrap();
+
+        assert_eq!(address(&specs, "shop_web"), "shop.apps.example");
+        assert_eq!(address(&specs, "shop_new"), "new-shop.apps.example");
     }
 
     #[test]
@@ -111,7 +212,7 @@ mod tests {
             assert!(port(keys).unwrap_err().contains("needs the port"));
         }
         assert_eq!(port("x-route: {host: a.example}, expose: [80]"), Ok(Some(80)));
-        assert!(port("x-route: 80").unwrap_err().starts_with("expected a text"));
+        assert!(port("x-route: true").unwrap_err().starts_with("expected a port"));
     }
 
     #[test]

@@ -17,6 +17,8 @@ pub enum Reason {
     RoleTooLow,
     /// The login by single sign-on has ended.
     SessionEnded,
+    /// Another change of the stack is in progress.
+    StackBusy,
     /// The host has no agent for this user: there is no socket, nothing listens on it, or access is refused. No server
     /// sends this; it is set when connecting fails.
     NoAgent,
@@ -42,6 +44,7 @@ impl Reason {
                 text("roadstead-ports").map(|ports| Self::PortOfService(ports.to_owned()))
             }
             ErrorReason::SessionEnded => Some(Self::SessionEnded),
+            ErrorReason::StackBusy => Some(Self::StackBusy),
             ErrorReason::RoleTooLow => Some(Self::RoleTooLow),
         }
     }

@@ -157,7 +157,7 @@ async fn watch(
             }
             _ => message,
         };
-        report(Progress { done: done.into(), wanted: service.wanted.into(), message: &message });
+        report(Progress { done: done.into(), wanted: service.wanted.into(), message: &message, log: &[] });
         match state {
             State::Converged => return Ok(service),
             State::Waiting if change.stops_at_canary(&service) => return Ok(service),

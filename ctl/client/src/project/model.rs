@@ -54,6 +54,17 @@ pub(crate) enum Routes {
     Invalid(IgnoredAny),
 }
 
+impl Routes {
+    /// `None` if it is invalid.
+    pub(crate) fn texts(&self) -> Option<&[String]> {
+        match self {
+            Self::One(text) => Some(std::slice::from_ref(text)),
+            Self::Many(texts) => Some(texts),
+            Self::Invalid(_) => None,
+        }
+    }
+}
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Secret {
@@ -159,7 +170,7 @@ pub(crate) struct Hook {
 
 impl Model {
     pub(super) fn of(project: &compose::Project) -> serde_json::Result<Self> {
-        let mut canonical = project.to_json();
+        let mut canonical = project.to_json_with_jobs();
         remove_nulls(&mut canonical);
         let mut model: Self = serde_json::from_value(canonical)?;
         for (key, secret) in &mut model.secrets {

@@ -42,7 +42,11 @@ pub(crate) fn suggest(keys: impl IntoIterator<Item = impl AsRef<str>>, fields: &
 
 /// The address, and then the options of `--route`.
 pub(crate) const ROUTE: &[Field] = &[
-    field("host", Text, "The host name, such as `shop.example.com` or `*.example.com`; required"),
+    field(
+        "host",
+        Text,
+        "The host name, such as `shop.example.com` or `*.example.com`; by default one below the cluster's default domain",
+    ),
     field("path", Text, "Serves only this path and what is below it, such as `/api`"),
     field("port", Count, "The tasks' port; by default the only one in `expose` and `ports`"),
     field("tls", Text, "The certificate: `acme` (default), `internal`, `secret:CERTIFICATE[:KEY]` or `off`"),

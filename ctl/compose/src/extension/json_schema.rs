@@ -58,7 +58,10 @@ fn definition(key: &Extension) -> Json {
     }
     if key.name == ROUTE {
         allow(&mut schema, "array");
-        schema["items"] = json!({"type": ["string", "object"], "required": ["host"], "allOf": [link(ROUTE)]});
+        allow(&mut schema, "integer");
+        let has_address = json!([{"required": ["host"]}, {"required": ["port"]}]);
+        schema["items"] =
+            json!({"type": ["string", "object", "integer"], "anyOf": has_address, "allOf": [link(ROUTE)]});
     }
     schema
 }

@@ -1,14 +1,9 @@
-//! Completes the merged model: defaults, implied dependencies, profiles, and the files that services name.
+//! Completes the merged model: defaults, implied dependencies and profiles.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use super::SECTIONS;
-use crate::dotenv;
-use crate::error::Error;
 use crate::node::{Map, Node, Value};
-use crate::session::Session;
-use crate::variables::Variables;
 
 pub(super) fn defaults(model: &mut Node, project: &str) {
     model.set("name", project);
@@ -81,6 +76,12 @@ pub(super) fn mark_shared(model: &mut Node) {
     }
 }
 
+/// The profiles of these services, which naming them on the command line activates.
+pub(super) fn profiles_of(model: &Node, services: &[String]) -> Vec<String> {
+    let named = services.iter().filter_map(|name| model.find(&["services", name]));
+    named.flat_map(|service| service.items_of("profiles")).filter_map(Node::scalar).collect()
+}
+
 /// Takes out the services whose profiles are not active, and returns them.
 pub(super) fn select(model: &mut Node, profiles: &[&str]) -> Map {
     let is_active = |service: &Node| {
@@ -93,34 +94,6 @@ pub(super) fn select(model: &mut Node, profiles: &[&str]) -> Map {
         }
         _ => Map::new(),
     }
-}
-
-/// Adds `env_file` to `environment` and `label_file` to `labels`, where those do not set the same name.
-pub(super) fn read_files(model: &mut Node, variables: &Variables, session: &Session) -> Result<(), Error> {
-    for service in model.children_of("services") {
-        let env_files = service.remove("env_file");
-        let label_files = service.get("label_file").cloned();
-        for (key, files) in [("environment", env_files), ("labels", label_files)] {
-            let own = service.entries_of(key).filter_map(|(name, node)| Some((name.clone(), node.scalar()?)));
-            let own: Variables = own.collect();
-            let mut found = Variables::new();
-            let mut positions = Vec::new();
-            for file in files.iter().flat_map(Node::items) {
-                let path = Path::new(file.text().unwrap_or(file.text_of("path")));
-                if file.get("required").is_none_or(|required| !required.is_blank()) || path.exists() {
-                    let source =
-                        dotenv::Source { path, named_at: Some(&file.at), is_raw: file.has("format") };
-                    positions.extend(dotenv::read(&source, &[variables, &own], &mut found, session)?);
-                }
-            }
-            for (name, at) in positions.into_iter().rev() {
-                if let Some(value) = found.remove(&name).filter(|_| service.find(&[key, &name]).is_none()) {
-                    service.insert_below(key, &name, Node::new(at, value));
-                }
-            }
-        }
-    }
-    Ok(())
 }
 
 /// The names in `section` that a service refers to, each with the value that does.

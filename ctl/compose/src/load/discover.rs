@@ -33,6 +33,7 @@ pub(super) fn find(options: &Options, session: &Session) -> Result<Found, Error>
     };
     let mut files: Vec<PathBuf> = options.files.iter().map(|path| absolute(path)).collect();
     let mut variables = options.environment.clone();
+    add_stack_variables(&mut variables, session);
     let mut env_files: Vec<PathBuf> = options.env_files.iter().map(|path| absolute(path)).collect();
     if let Some(list) = set(&variables, "COMPOSE_ENV_FILES").filter(|_| env_files.is_empty()) {
         env_files = list.split(',').map(|path| absolute(path.as_ref())).collect();
@@ -67,6 +68,14 @@ pub(super) fn find(options: &Options, session: &Session) -> Result<Found, Error>
     Ok(Found { files, directory, variables })
 }
 
+/// They win over the caller's environment too: a deploy must not depend on what somebody has exported for development.
+fn add_stack_variables(variables: &mut Variables, session: &Session) {
+    for (name, value) in session.stack_variables.get("").into_iter().flatten() {
+        let of_caller = variables.insert(name.clone(), value.clone());
+        session.uses.borrow_mut().overridden.insert(name.clone(), of_caller);
+    }
+}
+
 fn set<'a>(variables: &'a Variables, name: &str) -> Option<&'a str> {
     variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
 }
@@ -87,13 +96,16 @@ pub(super) fn add_variables(
         dotenv::read(&dotenv::Source { path, named_at, is_raw: false }, &[variables], &mut found, session)?;
     }
     for (name, value) in found {
+        if let Some(fallback) = session.uses.borrow_mut().overridden.get_mut(&name) {
+            fallback.get_or_insert_with(|| value.clone());
+        }
         variables.entry(name).or_insert(value);
     }
     Ok(())
 }
 
 /// The file in `start` or the nearest directory above it, with its override file.
-fn search(start: &Path) -> Result<Vec<PathBuf>, Error> {
+pub(super) fn search(start: &Path) -> Result<Vec<PathBuf>, Error> {
     for directory in start.ancestors() {
         let first =
             |names: [&str; 4]| names.iter().map(|name| directory.join(name)).find(|path| path.exists());
@@ -124,7 +136,7 @@ pub(super) fn name(
     }
     let mut name = String::new();
     if let Some(node) = documents.iter().rev().filter(|top| top.has("name")).find_map(|top| top.get("name")) {
-        let scope = Scope { layers: &[variables], at: &node.at, session };
+        let scope = Scope { layers: &[variables], at: &node.at, session, is_repeatable: false };
         name = simplified(&scope.expand(node.text().unwrap_or_default())?);
     }
     if name.is_empty() {
@@ -139,7 +151,7 @@ pub(super) fn name(
     Ok(name)
 }
 
-fn simplified(name: &str) -> String {
+pub(crate) fn simplified(name: &str) -> String {
     let mut name = name.to_lowercase();
     name.retain(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
     name.trim_start_matches(['-', '_']).to_owned()

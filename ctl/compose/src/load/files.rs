@@ -9,7 +9,7 @@ use crate::node::{Node, Tag, Value};
 use crate::normalize::normalize;
 use crate::session::Session;
 use crate::shape::Context;
-use crate::variables::{Variables, interpolate};
+use crate::variables::{Interpolator, Variables};
 use crate::{schema, yaml};
 
 /// How deep `include` and `extends` may go.
@@ -50,7 +50,7 @@ impl Reader<'_> {
     pub(super) fn model(&self, documents: Vec<Node>) -> Result<Node, Error> {
         let mut model: Option<Node> = None;
         for mut document in documents {
-            interpolate(&mut document, self.variables, self.session)?;
+            self.interpolator().document(&mut document)?;
             let mut document = normalize(document, &schema::PROJECT, &self.context(String::new()))?;
             document.remove("version");
             let mut included = document.object([]);
@@ -68,6 +68,10 @@ impl Reader<'_> {
         Ok(model)
     }
 
+    fn interpolator(&self) -> Interpolator<'_> {
+        Interpolator { variables: self.variables, session: self.session }
+    }
+
     fn context(&self, path: String) -> Context<'_> {
         Context { session: self.session, directory: self.directory, path }
     }
@@ -78,23 +82,32 @@ impl Reader<'_> {
             let value = self.variables.get(name);
             self.session.spend(value.map_or(0, String::len), at).map(|()| value.map(String::as_str))
         };
-        let fill = |variables: Option<&mut Node>| {
+        let fill = |variables: Option<&mut Node>, is_environment: bool| {
             if let Some(Node { value: Value::Map(map), .. }) = variables {
                 for (name, node) in map.iter_mut().filter(|(_, node)| node.is_null()) {
+                    if is_environment {
+                        self.session.uses.borrow_mut().note_passed(&node.at, name, self.variables);
+                    } else {
+                        self.session.uses.borrow_mut().note_needs_files(name);
+                    }
                     node.value = value(name, &node.at)?.map_or(Value::Null, Value::from);
                 }
             }
             Ok(())
         };
         for service in model.children_of("services") {
-            fill(service.get_mut("environment"))?;
+            fill(service.get_mut("environment"), true)?;
+            for step in service.children_of("pre_start") {
+                fill(step.get_mut("environment"), true)?;
+            }
             if let Some(build) = service.get_mut("build").filter(|build| !build.is_null()) {
                 build.set_default("context", self.directory.to_string_lossy().as_ref());
-                fill(build.get_mut("args"))?;
+                fill(build.get_mut("args"), false)?;
             }
         }
         for section in ["secrets", "configs"] {
-            for file in model.children_of(section) {
+            for file in model.children_of(section).into_iter().filter(|file| file.has("environment")) {
+                self.session.uses.borrow_mut().note_needs_files(file.text_of("environment"));
                 if let Some(value) = value(file.text_of("environment"), &file.at)? {
                     file.set_default(VALUE, value);
                 }
@@ -186,7 +199,7 @@ impl Reader<'_> {
         else {
             return Ok(None);
         };
-        interpolate(&mut service, self.variables, self.session)?;
+        self.interpolator().service(&mut service)?;
         normalize(service, &schema::SERVICE, &self.context(format!("services.{name}"))).map(Some)
     }
 }

@@ -99,6 +99,7 @@ fn remove_scheduled_jobs(model: &mut Node) -> Vec<String> {
     let Some(Node { value: Value::Map(services), .. }) = model.get_mut("services") else { return Vec::new() };
     let jobs: Vec<(String, Node)> =
         services.extract_if(.., |_, service| service.has(extension::SCHEDULE)).collect();
+    services.retain(|_, service| jobs.iter().all(|(key, _)| super::pre_start::step_of(service) != Some(key)));
     for (key, job) in &jobs {
         for service in services.values_mut() {
             service.get_mut("depends_on").and_then(|others| others.remove(key));

@@ -24,7 +24,9 @@ pub(crate) fn rewrite(model: &mut Node) {
     for key in model.children_of("services").into_iter().filter_map(|service| service.get_mut(ROUTE)) {
         let routes = if matches!(key.value, Value::List(_)) { key.children_mut() } else { vec![key] };
         for route in routes {
-            if let Ok(text) = notation(route) {
+            if let Value::Int(port) = route.value {
+                route.value = port.to_string().into();
+            } else if let Ok(text) = notation(route) {
                 route.value = text.into();
             }
         }
@@ -50,9 +52,17 @@ fn notation(route: &Node) -> Result<String, Mistake> {
     }
     let [host, path, port] =
         ["host", "path", "port"].map(|key| options.remove(key).and_then(|mut values| values.pop()));
-    let host = host.ok_or_else(|| {
-        mistake(route, "has no host; write for example {host: shop.example.com, port: 8080}")
-    })?;
+    if host.is_none() && port.is_none() {
+        return Err(mistake(route, "has no host; write for example {host: shop.example.com, port: 8080}"));
+    }
+    // One that is there but empty comes from a variable that is not set.
+    if host.as_ref().is_some_and(String::is_empty) {
+        return Err(mistake(
+            route,
+            "its host is empty; name one, or remove the key to use the default domain",
+        ));
+    }
+    let host = host.unwrap_or_default();
     let path = path.unwrap_or_default();
     if host.contains(['/', '=', ':']) {
         return Err(mistake(

@@ -14,11 +14,7 @@ use super::mounts::{self, Volume};
 use super::{Stack, deploy, files, isolation, networks, ports, resources};
 use crate::extension;
 
-const REFUSED: [(&str, &str); 6] = [
-    (
-        "pre_start",
-        "a cluster runs no hooks before a start; make it a service, and wait for it with service_completed_successfully",
-    ),
+const REFUSED: [(&str, &str); 5] = [
     (
         "provider",
         "a cluster runs no provider plugins; create the resource yourself, and pass its address in environment",
@@ -46,8 +42,8 @@ const IGNORED: [(&str, &str); 4] = [
 ];
 
 pub(super) fn service(name: &str, keys: &Keys<'_>, volumes: Vec<Volume>, stack: &Stack<'_>) -> StackService {
-    // Loading has applied `profiles` and `label_file`; `attach` only chooses what `docker compose up` prints.
-    keys.skip(&["build", "develop", "profiles", "label_file", "attach", extension::ROUTE]);
+    // Loading has applied `profiles`, `label_file` and `pre_start`; `attach` only chooses what `docker compose up` prints.
+    keys.skip(&["build", "develop", "profiles", "label_file", "pre_start", "attach", extension::ROUTE]);
     // The first two have become `volumes`. An image's tag is looked up at each deploy.
     keys.skip(&["volumes", "volumes_from", "pull_refresh_after"]);
     REFUSED.iter().for_each(|(key, message)| keys.refuse(key, message));

@@ -19,6 +19,31 @@ const fn of(commands: &'static [&'static str], script: &'static str) -> Examples
 
 const EXAMPLES: &[Examples] = &[
     of(
+        &["up", "compose up"],
+        "# Deploy the project in this folder, and return when it runs
+         ctl up -d --build
+         # Deploy one service, and leave the others as they are
+         ctl up -d --no-deps web
+         # Deploy the same files as a second stack
+         ctl up -d -p shop-staging",
+    ),
+    of(
+        &["compose"],
+        "# Follow the log of the project's service web, on whichever nodes it runs
+         ctl compose logs -f web
+         # Open a database's shell in another stack of the project
+         ctl compose -p shop-staging exec db psql",
+    ),
+    of(
+        &["env"],
+        "# Give the stack the variables of a file that is not in git
+         ctl env import production.env
+         # Change one, see the plan, and deploy it
+         ctl env set SITE_NAME=Shop
+         # Give staging a password of its own
+         ctl env set -p shop-staging --generate DB_PASSWORD",
+    ),
+    of(
         &["container run", "run"],
         "# Open a shell in a container that is removed when it exits
          ctl run --rm -it debian:12 bash
@@ -30,7 +55,9 @@ const EXAMPLES: &[Examples] = &[
         "# Open a shell in a container
          ctl exec -it web sh
          # Run a command in the first task of the service db, on whichever node it is
-         ctl exec db.1 pg_isready",
+         ctl exec db.1 pg_isready
+         # In a project's folder, open the shell of its database
+         ctl exec db psql",
     ),
     of(
         &["container ls", "ps"],

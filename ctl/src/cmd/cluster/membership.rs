@@ -126,6 +126,7 @@ pub(super) fn remember(global: &Global, made: &InitClusterResponse) -> Result<Op
         key: bundle.join("key.pem"),
         agent: Some(cmd::agent_socket(global)?),
         pem: None,
+        is_cluster_only: false,
     };
     let path = context::path()?;
     let mut config = Config::load(&path)?;

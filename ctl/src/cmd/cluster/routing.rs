@@ -21,6 +21,9 @@ pub struct Settings {
     /// Serve routes only on nodes with this label: KEY or KEY=VALUE; "" for all nodes (initially all)
     #[arg(long, value_name = "LABEL", group = "changes")]
     router_label: Option<String>,
+    /// Give routes that name no host, such as `x-route: 3000`, the host STACK.DOMAIN; "" for none (initially none)
+    #[arg(long, value_name = "DOMAIN", group = "changes")]
+    default_domain: Option<String>,
     /// Get the certificates of routes from this ACME directory, and accept its terms of service: an https URL,
     /// letsencrypt or letsencrypt-staging; "" for none (initially none)
     #[arg(long, value_name = "URL", group = "changes")]
@@ -91,6 +94,7 @@ pub(in crate::cmd) async fn update(global: &Global, settings: Settings) -> Resul
         acme_challenge: settings.acme_challenge,
         acme_binding: settings.acme_eab_key_id.map(|key_id| binding(key_id, key_file)).transpose()?,
         acme_rate_limits: settings.acme_rate_limits,
+        default_domain: settings.default_domain,
     };
     if request == UpdateRouteSettingsRequest::default() {
         return Ok(());
@@ -104,7 +108,21 @@ pub(in crate::cmd) async fn update(global: &Global, settings: Settings) -> Resul
         let text = "the controllers are too old for --acme-eab-key-id and --acme-rate-limits";
         return Err(CommandError::new(Kind::Conflict, text).hint("upgrade them first"));
     }
-    let url = client.update_route_settings(request).await?.into_inner().acme_directory;
+
+    let names_domain = request.default_domain.as_ref().is_some_and(|domain| !domain.is_empty());
+    let stored = client.update_route_settings(request).await?.into_inner();
+    if names_domain && stored.default_domain.is_empty() {
+        return Err(CommandError::new(Kind::Conflict, "the controllers are too old for --default-domain")
+            .hint("upgrade them first"));
+    }
+    if names_domain && matches!(global.output, Format::Table) {
+        output::note(&format!(
+            "point the DNS name *.{} at the cluster's nodes; stacks get their hosts at their next deploy",
+            stored.default_domain
+        ));
+    }
+
+    let url = stored.acme_directory;
     if names_directory && matches!(global.output, Format::Table) {
         output::note(&format!(
             "certificates now come from {url}, under its operator's terms of service; valid ones from an earlier \
@@ -125,11 +143,12 @@ struct SettingsRow {
     acme_account_error: String,
     acme_eab_key_id: String,
     acme_rate_limits: String,
+    default_domain: String,
 }
 
 impl Row for SettingsRow {
     fn headings() -> Vec<&'static str> {
-        vec!["ROUTERS", "ACME DIRECTORY", "E-MAIL", "CHALLENGE", "ACCOUNT"]
+        vec!["ROUTERS", "ACME DIRECTORY", "E-MAIL", "CHALLENGE", "ACCOUNT", "DEFAULT DOMAIN"]
     }
 
     fn cells(&self) -> Vec<String> {
@@ -140,6 +159,7 @@ impl Row for SettingsRow {
             self.acme_email.clone(),
             self.acme_challenge.clone(),
             self.acme_account.clone(),
+            self.default_domain.clone(),
         ]
     }
 }
@@ -159,6 +179,7 @@ pub(in crate::cmd) async fn show(global: &Global, root_certificate: bool) -> Res
             acme_account_error: settings.acme_account_error.clone(),
             acme_eab_key_id: settings.acme_eab_key_id,
             acme_rate_limits: settings.acme_rate_limits,
+            default_domain: settings.default_domain,
         };
         output::list(global.output, &[row]);
         if !settings.acme_account_error.is_empty() && matches!(global.output, Format::Table) {

@@ -35,9 +35,12 @@ pub struct Args {
     /// Do not print progress or a summary
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Copy from CONTAINER:PATH, a local path, or - for a tar archive on standard input
+    /// Of a service, use the task in this slot (default: the first that runs)
+    #[arg(long, value_name = "SLOT")]
+    index: Option<u32>,
+    /// Copy from CONTAINER:PATH, SERVICE:PATH, a local path, or - for a tar archive on standard input
     source: OsString,
-    /// Copy to CONTAINER:PATH, a local path, or - for a tar archive on standard output
+    /// Copy to CONTAINER:PATH, SERVICE:PATH, a local path, or - for a tar archive on standard output
     destination: OsString,
 }
 
@@ -87,7 +90,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let mut destination = End::parse(&args.destination)?;
     let mut global = global.clone();
     if let (End::Container(name, _), _) | (_, End::Container(name, _)) = (&mut source, &mut destination) {
-        global = super::locate::task(&global, name).await?;
+        global = super::locate::task(&global, name, args.index).await?.global;
     }
     let options = Options { keep_owners: args.archive, follow: args.follow_link };
     let usage = |text: &str| Err(CommandError::new(Kind::Usage, text.to_owned()));

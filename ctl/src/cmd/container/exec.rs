@@ -18,6 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::attach::{RETRY, TIMEOUT};
 use super::detach::Keys;
+use super::locate::{self, Located, Named};
 use super::options::variables_of;
 use super::session::{Down, End, Input, Line, Options, Up, relay};
 use crate::cmd::program::{self, misplaced};
@@ -37,6 +38,12 @@ pub struct Args {
     /// Allocate a pseudo-terminal (TTY)
     #[arg(long, short = 't')]
     tty: bool,
+    /// Allocate no pseudo-terminal. For a service, -i and on a terminal also -t are the default
+    #[arg(long, short = 'T', alias = "no-TTY", conflicts_with = "tty")]
+    no_tty: bool,
+    /// Of a service, use the task in this slot (default: the first that runs)
+    #[arg(long, value_name = "SLOT")]
+    index: Option<u32>,
     /// Run the command in the background and print its exec ID
     #[arg(long, short = 'd')]
     detach: bool,
@@ -58,14 +65,27 @@ pub struct Args {
     /// Key sequence that detaches from the container's terminal
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     detach_keys: Keys,
-    /// Container name, ID or unique ID prefix, then the command and its arguments; options after the
-    /// container go to the command
+    /// Name or ID of a container, or the name of a service, then the command and its arguments; options
+    /// after the container go to the command
     #[arg(value_names = ["CONTAINER", "COMMAND"], num_args = 2.., required = true, trailing_var_arg = true)]
-    pub(super) container: Vec<String>,
+    container: Vec<String>,
 }
 
 /// Runs it.
-pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, CommandError> {
+    let Some(name) = args.container.first_mut() else { return Err(crate::cmd::usage("name a container")) };
+    let Located { global, named } = locate::task(global, name, args.index).await?;
+    let global = &global;
+
+    // Scripts that name a container keep Docker's defaults.
+    let is_typed = terminal::is_interactive();
+    if !args.detach && (named == Named::Service || named == Named::Both && is_typed) {
+        args.interactive = true;
+        args.tty = if args.tty { terminal::stdin_is_terminal() } else { is_typed && !args.no_tty };
+    } else if named == Named::Both && !args.interactive && !args.detach && !terminal::stdin_is_terminal() {
+        output::note("note: that is also a container's name, so standard input is sent only with -i");
+    }
+
     let options = Options {
         stdin: args.interactive && !args.detach,
         terminal: args.tty,

@@ -24,8 +24,11 @@ pub struct Args {
     /// Local address to listen on
     #[arg(long, default_value = "127.0.0.1")]
     address: std::net::IpAddr,
-    /// Container name or ID, or a task name such as web.1
-    pub(super) container: String,
+    /// Of a service, use the task in this slot (default: the first that runs)
+    #[arg(long, value_name = "SLOT")]
+    index: Option<u32>,
+    /// Container name or ID, a service, or a task name such as web.1
+    container: String,
     /// Ports to forward: [LOCAL:]PORT; a LOCAL of 0 picks a free port
     #[arg(required = true, value_name = "PORT", value_parser = ports)]
     ports: Vec<(u16, u16)>,
@@ -40,8 +43,10 @@ fn ports(text: &str) -> Result<(u16, u16), String> {
 }
 
 /// Listens and passes on.
-pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let client = ContainerPortsClient::new(crate::cmd::host(global).await?);
+pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, CommandError> {
+    let located = super::locate::task(global, &mut args.container, args.index).await?;
+    let client = ContainerPortsClient::new(crate::cmd::host(&located.global).await?);
+
     for (local, port) in args.ports {
         let listener = TcpListener::bind((args.address, local)).await.map_err(|error| {
             CommandError::new(Kind::Environment, format!("port {local} of this machine: {error}"))

@@ -42,6 +42,13 @@ pub struct Args {
     format: Option<Shape>,
 }
 
+impl Args {
+    /// Whether it prints the usual table, and not something that a script has asked for.
+    pub(in crate::cmd) fn is_for_people(&self) -> bool {
+        !self.quiet && self.format.is_none()
+    }
+}
+
 fn count(text: &str) -> Result<u32, String> {
     text.parse().map_err(|_| format!("{text:?} is not a number of containers"))
 }

@@ -87,7 +87,7 @@ pub(super) struct Options {
     /// image go to the command
     #[arg(value_names = ["IMAGE", "COMMAND"], num_args = 1.., required = true, trailing_var_arg = true)]
     #[arg(help_heading = "Arguments")]
-    image: Vec<String>,
+    pub(super) image: Vec<String>,
 }
 
 /// A standard stream of the container.
@@ -218,7 +218,8 @@ async fn create(
     match missing {
         // The agent was told not to pull, so that the pull can show its progress.
         Some((image, quiet)) if Reason::of(&refused) == Some(Reason::ImageNotPresent) => {
-            fetch(agent, image, &request.platform, quiet).await?;
+            let fetched = fetch(agent, image, &request.platform, quiet).await;
+            fetched.map_err(|error| CommandError { reason: Some(Reason::ImageNotPresent), ..error })?;
             Ok(agent.create_container(request).await?.into_inner())
         }
         _ => Err(refused.into()),

@@ -37,6 +37,11 @@ pub struct Args {
 }
 
 impl Args {
+    /// The image's name, as a list of one.
+    pub(super) fn image(&self) -> &[String] {
+        self.options.image.get(..1).unwrap_or_default()
+    }
+
     /// What this side does with the container's streams.
     fn session(&self) -> Result<attach::Options, CommandError> {
         let attach = &self.options.attach;

@@ -29,7 +29,7 @@ pub struct Args {
     refused: Refused<OfStart>,
     /// Which containers.
     #[command(flatten)]
-    containers: Containers,
+    pub(super) containers: Containers,
 }
 
 /// Starts each container.

@@ -27,7 +27,7 @@ pub struct Args {
     signal: String,
     /// Which containers.
     #[command(flatten)]
-    containers: Containers,
+    pub(super) containers: Containers,
 }
 
 impl Args {

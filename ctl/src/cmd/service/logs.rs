@@ -9,7 +9,7 @@ use ctl_client::follow;
 use proto::v1::{LogLine, ServiceLogsRequest, ServiceLogsResponse};
 
 use crate::cmd::container::options::refused::{OfServiceLogs, Refused};
-use crate::cmd::lines::{Joiner, JsonLine, Which};
+use crate::cmd::lines::{Joiner, JsonLine, Tail, Which};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format, rows};
@@ -26,9 +26,33 @@ pub(in crate::cmd) struct Selection {
     /// Show only the tasks of this revision
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     revision: Option<u64>,
+    /// Print lines without the prefix that shows their source, as Compose's option of this name does
+    #[arg(long, hide = true)]
+    no_log_prefix: bool,
+    /// Print no colours, as Compose's option of this name does
+    #[arg(long, hide = true)]
+    no_color: bool,
 }
 
 impl Selection {
+    /// The last lines of each task, and all that follow.
+    pub(in crate::cmd) fn following() -> Self {
+        let which = Which {
+            follow: true,
+            tail: Tail(Some(100)),
+            since: None,
+            until: None,
+            timestamps: false,
+            details: false,
+        };
+        Self { which, grep: None, revision: None, no_log_prefix: false, no_color: false }
+    }
+
+    /// The prefix for the lines of a stack.
+    pub(in crate::cmd) fn prefix(&self) -> Prefix {
+        if self.no_log_prefix { Prefix::None } else { Prefix::Replica }
+    }
+
     /// Without a service or a stack.
     pub(in crate::cmd) fn request(&self) -> ServiceLogsRequest {
         let which = &self.which;
@@ -85,7 +109,9 @@ struct Line {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let prefix = match args {
-        Args { raw: true, .. } => Prefix::None,
+        Args { raw: true, .. } | Args { selection: Selection { no_log_prefix: true, .. }, .. } => {
+            Prefix::None
+        }
         Args { no_task_ids: true, .. } => Prefix::Replica,
         Args { no_trunc: true, .. } => Prefix::FullTaskId,
         Args { .. } => Prefix::ShortTaskId,
@@ -107,8 +133,12 @@ pub(in crate::cmd) async fn print(
 ) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let which = &selection.which;
-    let printer =
-        Printer { which, prefix, format: global.output, colour: output::is_coloured(&io::stdout()) };
+    let printer = Printer {
+        which,
+        prefix,
+        format: global.output,
+        colour: !selection.no_color && output::is_coloured(&io::stdout()),
+    };
     let mut joiner = Joiner::new();
     let mut missing = BTreeSet::new();
     let receive = |entry: ServiceLogsResponse| {

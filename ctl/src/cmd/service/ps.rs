@@ -32,6 +32,13 @@ pub(in crate::cmd) struct Which {
     format: Option<Shape>,
 }
 
+impl Which {
+    /// Whether it prints the usual table, and not something that a script has asked for.
+    pub(in crate::cmd) fn is_for_people(&self) -> bool {
+        !self.quiet && self.format.is_none()
+    }
+}
+
 /// List the tasks of services
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -55,6 +62,16 @@ pub(in crate::cmd) async fn list(
     which: &Which,
     requests: impl Iterator<Item = ListTasksRequest>,
 ) -> Result<ExitCode, CommandError> {
+    let (tasks, now_ms) = find(global, requests).await?;
+
+    print(global, which, tasks, now_ms).map(|()| ExitCode::SUCCESS)
+}
+
+/// The tasks by service and slot, the newest of each slot first, and the controller's time.
+pub(in crate::cmd) async fn find(
+    global: &Global,
+    requests: impl Iterator<Item = ListTasksRequest>,
+) -> Result<(Vec<Task>, u64), CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let mut found = Vec::new();
     let mut now_ms = time::now_ms();
@@ -67,6 +84,16 @@ pub(in crate::cmd) async fn list(
         });
         found.append(&mut tasks);
     }
+    Ok((found, now_ms))
+}
+
+/// Prints those of the tasks that the filters let through.
+pub(in crate::cmd) fn print(
+    global: &Global,
+    which: &Which,
+    mut found: Vec<Task>,
+    now_ms: u64,
+) -> Result<(), CommandError> {
     for filter in &which.filter {
         let matches = condition(filter)?;
         found.retain(|task| matches(task));
@@ -84,7 +111,7 @@ pub(in crate::cmd) async fn list(
         let rows: Vec<TaskRow> = found.iter().map(row).collect();
         listing::print(which.format.as_ref(), global.output, &rows)?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Whether a task is to be listed.

@@ -37,39 +37,47 @@ Examples:
 pub struct Args {
     /// Keep standard input open
     #[arg(long, short = 'i', conflicts_with = "detach")]
-    interactive: bool,
+    pub(in crate::cmd) interactive: bool,
     /// Allocate a pseudo-terminal (TTY)
     #[arg(long, short = 't')]
-    tty: bool,
+    pub(in crate::cmd) tty: bool,
+    /// The user has not asked for those two, so one who may not attach gets the command's log instead.
+    #[arg(skip)]
+    pub(in crate::cmd) are_streams_optional: bool,
     /// Run the command in the background and print the name of its job, which stays until `ctl service rm`
     #[arg(long, short = 'd')]
-    detach: bool,
+    pub(in crate::cmd) detach: bool,
     /// Set an environment variable: NAME=VALUE
     #[arg(long, short = 'e', value_name = "VARIABLE", value_parser = notation::env)]
-    env: Vec<String>,
+    pub(in crate::cmd) env: Vec<String>,
     /// Override the service's entrypoint
     #[arg(long)]
-    entrypoint: Option<String>,
+    pub(in crate::cmd) entrypoint: Option<String>,
     /// Run as this user: UID[:GID], or a user name defined in the image
     #[arg(long, short = 'u')]
-    user: Option<String>,
+    pub(in crate::cmd) user: Option<String>,
     /// Working directory inside the container
     #[arg(long, short = 'w')]
-    workdir: Option<String>,
+    pub(in crate::cmd) workdir: Option<String>,
     /// Run on the node with this name; if the service has data, it must have some there
     #[arg(long, value_name = "NODE")]
-    node: Option<String>,
+    pub(in crate::cmd) node: Option<String>,
     /// Accepted for compatibility with `docker compose run`; the container is always removed
     #[arg(long, hide = true, conflicts_with = "detach")]
-    rm: bool,
+    pub(in crate::cmd) rm: bool,
     /// Service name or ID
-    service: String,
+    pub(in crate::cmd) service: String,
     /// The command and its arguments (default: the service's command)
     #[arg(trailing_var_arg = true)]
-    command: Vec<String>,
+    pub(in crate::cmd) command: Vec<String>,
 }
 
 impl Args {
+    fn can_do_without_input(&self) -> bool {
+        // What is piped in must not be dropped.
+        !self.interactive && !self.tty || self.are_streams_optional && terminal::stdin_is_terminal()
+    }
+
     fn request(&self, source: Source) -> ServiceSpec {
         // A reader that falls behind the rotation of the log would lose output.
         let unrotated = [("max-size", "100m"), ("max-file", "1000")];
@@ -84,7 +92,12 @@ impl Args {
             logging: (source == Source::Log).then(|| Logging { driver: "local".to_owned(), options }),
             ..ContainerSpec::default()
         };
-        let options = TaskOptions { terminal: self.tty, stdin: self.interactive, ..TaskOptions::default() };
+        let is_attached = source == Source::Attach;
+        let options = TaskOptions {
+            terminal: self.tty && is_attached,
+            stdin: self.interactive && is_attached,
+            ..TaskOptions::default()
+        };
         job::request(&self.service, overrides, options)
     }
 }
@@ -111,7 +124,7 @@ enum Outcome {
 }
 
 /// Runs the command and returns its exit code.
-pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+pub(in crate::cmd) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     Box::pin(run_job(global, &args)).await.map(ExitCode::from)
 }
 
@@ -195,7 +208,7 @@ async fn follow(
     } else {
         let options = Options { stdin: args.interactive, terminal: args.tty, ..Options::default() };
         let mut session = match attach::open(&mut node, &task.id, options).await {
-            Err(error) if error.kind == Kind::Denied && !args.interactive && !args.tty => {
+            Err(error) if error.kind == Kind::Denied && args.can_do_without_input() => {
                 return Ok(Outcome::AttachDenied);
             }
             session => session?,

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::builder::NonEmptyStringValueParser;
 use proto::v1::{BackUpRequest, RestoreRequest};
 
+use crate::cmd::folder::StackName;
 use crate::cmd::volume::restore::{When, in_place};
 use crate::error::CommandError;
 use crate::global::Global;
@@ -12,9 +13,9 @@ use crate::global::Global;
 /// Back up all volumes of a stack at one instant
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Stack name
+    /// Stack name (default: that of the Compose file in this or a parent directory)
     #[arg(value_parser = NonEmptyStringValueParser::new())]
-    stack: String,
+    stack: Option<String>,
 }
 
 /// Return all volumes of a stack to their backups
@@ -28,6 +29,7 @@ pub struct RestoreArgs {
 }
 
 pub(super) async fn run(global: &Global, Args { stack }: Args) -> Result<ExitCode, CommandError> {
+    let stack = StackName { stack }.find(global).await?;
     crate::cmd::backup::create::back_up(global, BackUpRequest { stack, volume: String::new() }).await?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,17 +1,16 @@
 //! What a person sees of a change to a stack: the plan, the question, and the progress of the rollout.
 
-use std::io::Write as _;
-
 use ctl_client::Target;
-use ctl_client::deploy::{Plan, Rollout};
+use ctl_client::deploy::{self, Plan, Rollout};
 use ctl_client::service::awaits_promotion;
 use ctl_client::{Client, Progress};
+use proto::v1::Stack;
 use proto::v1::routes_client::RoutesClient;
 
 use super::show;
 use crate::error::{CommandError, Kind};
 use crate::output::{self, Format, progress};
-use crate::terminal;
+use crate::terminal::{self, Enter};
 
 /// Whether to ask first, and to wait afterwards
 #[derive(Debug, Clone, clap::Args)]
@@ -43,7 +42,11 @@ pub(super) async fn carry_out(
     format: Format,
     quiet: bool,
 ) -> Result<(), CommandError> {
-    confirm(format, &plan, flags.yes)?;
+    show_plan(format, &plan);
+    if !flags.yes {
+        confirm(&plan)?;
+    }
+
     let rollout = plan.apply(client).await?;
     let Rollout { stack, revision, .. } = &rollout;
     if flags.detach && *revision != 0 {
@@ -53,18 +56,8 @@ pub(super) async fn carry_out(
     finish(&client.target, rollout, format, quiet).await
 }
 
-/// Why its addresses may not answer; `None` if it has none, or the controllers are too old to know.
-async fn explain_addresses(target: &Target, stack: &proto::v1::Stack) -> Option<Vec<String>> {
-    ctl_client::view::stack::addresses(stack).first()?;
-    let services =
-        stack.services.iter().filter_map(|service| Some(service.spec.as_ref()?.name.clone())).collect();
-    let answer =
-        target.status().await.ok()?.explain_addresses(proto::v1::ExplainAddressesRequest { services }).await;
-    Some(answer.ok()?.into_inner().warnings)
-}
-
 /// Whether one of its routes has a certificate of the internal CA only because the cluster has no ACME directory.
-async fn lacks_acme_directory(target: &Target, stack: &proto::v1::Stack) -> Result<bool, CommandError> {
+async fn lacks_acme_directory(target: &Target, stack: &Stack) -> Result<bool, CommandError> {
     let specs = stack.services.iter().flat_map(|service| &service.spec);
     let routed: Vec<&String> = specs.filter(|spec| !spec.routes.is_empty()).map(|spec| &spec.name).collect();
     if routed.is_empty() {
@@ -82,9 +75,28 @@ pub(in crate::cmd) async fn finish(
     format: Format,
     quiet: bool,
 ) -> Result<(), CommandError> {
-    let stack = wait(&rollout.stack.clone(), quiet, async |report| rollout.deployed(report).await).await?;
-    show::print_stack(format, &stack);
-    output::warnings(&explain_addresses(target, &stack).await.unwrap_or_default());
+    finish_with(target, rollout, format, quiet, |stack| show::print_stack(format, stack)).await
+}
+
+/// As [`finish`], but `print` shows the stack.
+pub(in crate::cmd) async fn finish_with(
+    target: &Target,
+    rollout: Rollout,
+    format: Format,
+    quiet: bool,
+    print: impl FnOnce(&Stack),
+) -> Result<(), CommandError> {
+    let (name, revision) = (rollout.stack.clone(), rollout.revision);
+    let deployed = async |report: &mut dyn FnMut(Progress<'_>)| {
+        let stack = rollout.deployed(&mut *report).await?;
+        let warnings = deploy::until_listening(target, &stack, revision, report).await?;
+        Ok((stack, warnings))
+    };
+    let (stack, warnings) = wait(&name, quiet, deployed).await?;
+
+    print(&stack);
+    output::warnings(&warnings);
+    show_report(target, &stack, revision, quiet).await;
     if format == Format::Table && !quiet && lacks_acme_directory(target, &stack).await.unwrap_or_default() {
         crate::cmd::service::route::note_internal_ca();
     }
@@ -95,6 +107,16 @@ pub(in crate::cmd) async fn finish(
     Ok(())
 }
 
+/// Says how long requests have waited for a revision, and what does not work as the file says.
+pub(super) async fn show_report(target: &Target, stack: &Stack, revision: u64, quiet: bool) {
+    let report = deploy::report(target, stack, revision).await;
+
+    output::warnings(&report.warnings);
+    if !quiet {
+        report.pauses.iter().for_each(|pause| output::note(pause));
+    }
+}
+
 /// Runs `waiting` with a progress bar, until it ends or the user presses Ctrl-C.
 pub(super) async fn wait<T>(
     stack: &str,
@@ -102,7 +124,13 @@ pub(super) async fn wait<T>(
     waiting: impl AsyncFnOnce(&mut dyn FnMut(Progress<'_>)) -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
     let mut bar = if quiet { progress::Progress::silent(stack) } else { progress::Progress::start(stack) };
-    let mut show = |progress: Progress<'_>| bar.set(progress.done, progress.wanted, progress.message);
+    let mut show = |progress: Progress<'_>| {
+        bar.print_above(progress.log);
+        if !progress.message.is_empty() {
+            bar.set(progress.done, progress.wanted, progress.message);
+        }
+    };
+
     let outcome = tokio::select! {
         outcome = waiting(&mut show) => outcome,
         _ = tokio::signal::ctrl_c() => Err(
@@ -114,26 +142,24 @@ pub(super) async fn wait<T>(
     outcome
 }
 
-/// Shows the plan and its warnings, and asks unless there is nothing to do.
-fn confirm(format: Format, plan: &Plan, yes: bool) -> Result<(), CommandError> {
-    let stack = &plan.stack;
-    let text = show::plan(stack, &plan.differences, &plan.volumes);
+/// Shows the plan and its warnings before a change.
+pub(in crate::cmd) fn show_plan(format: Format, plan: &Plan) {
+    let text = show::plan(&plan.stack, &plan.differences, &plan.volumes);
     match format {
         Format::Table => output::line(&text),
         Format::Json => output::note(&text),
     }
+
     output::warnings(&plan.warnings);
-    if yes || plan.differences.is_empty() {
+    output::warnings(&plan.risks);
+}
+
+/// Asks, unless there is nothing to do. Enter means yes only if the plan has no risks.
+pub(super) fn confirm(plan: &Plan) -> Result<(), CommandError> {
+    let enter = if plan.risks.is_empty() { Enter::Yes } else { Enter::No };
+
+    if plan.differences.is_empty() || terminal::agrees("Continue?", enter) {
         return Ok(());
     }
-    let mut stderr = std::io::stderr();
-    let mut answer = String::new();
-    // Without a question there is no answer either.
-    let _ = write!(stderr, "Continue? [Y/n] ").and_then(|()| stderr.flush());
-    // Ctrl-D is not Enter.
-    let is_answered = std::io::stdin().read_line(&mut answer).is_ok_and(|bytes| bytes > 0);
-    if is_answered && matches!(answer.trim().to_ascii_lowercase().as_str(), "" | "y" | "yes") {
-        return Ok(());
-    }
-    Err(CommandError::internal(format!("cancelled; stack {stack} was not changed")))
+    Err(CommandError::internal(format!("cancelled; stack {} was not changed", plan.stack)))
 }

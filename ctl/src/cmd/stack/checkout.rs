@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use ctl_client::context::{Config, Context, Pem};
 use ctl_client::deploy::{self, Options, PreviewOptions};
-use ctl_client::{Client, Project, input};
+use ctl_client::project::{self, By};
+use ctl_client::{Client, input};
 use prost::Message as _;
 use proto::v1::{CheckoutDeploy, DeployCommitResponse, git_run::State};
 
@@ -67,7 +68,7 @@ fn connect(global: &Global, job: &CheckoutDeploy) -> Client {
 
 /// Returns what is left for a user to do.
 async fn deploy(client: &Client, job: CheckoutDeploy) -> Result<String, CommandError> {
-    let project = Project::load(&compose::Options {
+    let files = compose::Options {
         working_dir: job.checkout.clone().into(),
         repository: Some(job.checkout.into()),
         files: job.files.into_iter().map(Into::into).collect(),
@@ -80,7 +81,9 @@ async fn deploy(client: &Client, job: CheckoutDeploy) -> Result<String, CommandE
             .collect(),
         preview: Some(job.preview).filter(|label| !label.is_empty()),
         ..compose::Options::default()
-    })?;
+    };
+    let project = project::load_for_deploy(&client.target, files, By::Git).await?;
+
     let previews = job.previews.unwrap_or_default();
     let preview = PreviewOptions {
         data_from: previews.data_from,
@@ -97,9 +100,14 @@ async fn deploy(client: &Client, job: CheckoutDeploy) -> Result<String, CommandE
     let plan = deploy::plan(client, &project, options).await?;
     output::note(&show::plan(&plan.stack, &plan.differences, &plan.volumes));
     output::warnings(&plan.warnings);
+    output::warnings(&plan.risks);
+
     let rollout = plan.apply(client).await?;
+    let revision = rollout.revision;
     let stack = change::wait(project.name(), false, async |report| rollout.deployed(report).await).await?;
     output::note(&show::stack(&stack));
+    change::show_report(&client.target, &stack, revision, false).await;
+
     let has_canary = stack.services.iter().any(ctl_client::service::awaits_promotion);
     Ok(if has_canary { "a canary waits for `ctl service promote`".to_owned() } else { String::new() })
 }

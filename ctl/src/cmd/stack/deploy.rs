@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use container_spec::{ParseError, notation};
 use ctl_client::deploy::{self, Options, PreviewOptions, ResolveImage};
-use ctl_client::watch;
+use ctl_client::{Client, Project, watch};
 
 use super::change::{self, RolloutFlags};
-use super::project::Files;
-use super::show;
+use super::project::{self, Files, Name};
+use super::{replace, show};
 use crate::client;
 use crate::error::CommandError;
 use crate::global::Global;
@@ -20,19 +20,22 @@ const DIFFERS: u8 = 10;
 
 /// What to deploy
 #[derive(Debug, Clone, clap::Args)]
-pub struct Source {
+pub(super) struct Source {
     /// The Compose files.
     #[command(flatten)]
-    files: Files,
+    pub(super) files: Files,
+    /// Build the images; that is the default, and what has not changed comes from the cache
+    #[arg(long, conflicts_with = "no_build")]
+    build: bool,
     /// Do not build; use the images that were built before
     #[arg(long)]
     no_build: bool,
     /// Store your local registry credentials with the services, so that nodes can pull their images
     #[arg(long)]
     with_registry_auth: bool,
-    /// Query registries to resolve tags to digests: for all services, those whose image changed, or none
-    #[arg(long, value_name = "WHEN", default_value = "always", value_parser = ["always", "changed", "never"])]
-    resolve_image: String,
+    /// Query registries to resolve tags to digests: for all services, those whose image changed, or none (default: always; for `up`: changed)
+    #[arg(long, value_name = "WHEN", value_parser = ["always", "changed", "never"])]
+    resolve_image: Option<String>,
     /// The same as --resolve-image never
     #[arg(long, conflicts_with = "resolve_image")]
     no_resolve_image: bool,
@@ -78,18 +81,20 @@ fn backup_time(text: &str) -> Result<u64, String> {
 }
 
 impl Source {
-    fn options(&self, dry_run: bool) -> Options {
-        let resolve_image = match self.resolve_image.as_str() {
+    /// `by_default` says when tags are resolved, unless an option does.
+    pub(super) fn options(&self, by_default: ResolveImage) -> Options {
+        let resolve_image = match self.resolve_image.as_deref() {
             _ if self.no_resolve_image => ResolveImage::Never,
-            "never" => ResolveImage::Never,
-            "changed" => ResolveImage::Changed,
-            _ => ResolveImage::Always,
+            Some("never") => ResolveImage::Never,
+            Some("changed") => ResolveImage::Changed,
+            Some(_) => ResolveImage::Always,
+            None => by_default,
         };
+
         Options {
             no_build: self.no_build,
             with_registry_auth: self.with_registry_auth,
             resolve_image,
-            dry_run,
             preview: PreviewOptions {
                 data_from: self.previews.data_from.clone().unwrap_or_default(),
                 backup_until_ms: self.from_backup,
@@ -97,7 +102,7 @@ impl Source {
                 ttl: Duration::from_secs(self.ttl.unwrap_or_default().into()),
                 max_previews: self.previews.max_previews.unwrap_or_default(),
             },
-            commit: None,
+            ..Options::default()
         }
     }
 }
@@ -117,9 +122,26 @@ pub struct Args {
     /// After deploying, keep mounted folders in step, and apply the file's develop.watch rules
     #[arg(long, short = 'w', conflicts_with_all = ["detach", "no_build"])]
     watch: bool,
+    /// Stop your own deploy that is still in progress; one that is stuck is replaced anyway
+    #[arg(long)]
+    replace: bool,
     /// Accepted for Docker's sake: services that are no longer in the file are always removed
     #[arg(long, hide = true)]
     prune: bool,
+    /// Its stack.
+    #[command(flatten)]
+    name: Name,
+}
+
+/// What to compare with the cluster
+#[derive(Debug, clap::Args)]
+pub struct PlanArgs {
+    /// What would be deployed.
+    #[command(flatten)]
+    source: Source,
+    /// Its stack.
+    #[command(flatten)]
+    name: Name,
 }
 
 /// Deploys, and waits for the outcome.
@@ -127,37 +149,54 @@ pub struct Args {
 /// # Errors
 /// When the file is wrong, a build fails, the cluster refuses, or the deploy is rolled back.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let project = args.source.files.load()?;
+    let project = project::load(global, args.source.files.options(global, args.name.stack)?).await?;
     args.flags.check()?;
     let client = client::with_progress(global, if args.quiet { Style::Quiet } else { Style::Auto });
-    let deploy = async |flags: &RolloutFlags| {
-        let plan = deploy::plan(&client, &project, args.source.options(false)).await?;
-        Box::pin(change::carry_out(&client, plan, flags, global.output, args.quiet)).await
-    };
-    deploy(&args.flags).await?;
+    let options = args.source.options(ResolveImage::Always);
+
+    let plan = replace::plan(&client, &project, &options, args.replace, !args.flags.yes).await?;
+    Box::pin(change::carry_out(&client, plan, &args.flags, global.output, args.quiet)).await?;
+
     if args.watch {
-        // A rebuild deploys the files as they were read at the start, and fails and rolls back like any other deploy.
-        let redeploy = async || deploy(&RolloutFlags { yes: true, detach: false }).await;
-        // Waiting for a deploy has taken over the signal, so it no longer ends the program by itself.
-        tokio::select! {
-            biased;
-            _ = tokio::signal::ctrl_c() => {}
-            watched = Box::pin(watch::run(&client, &project, redeploy)) => watched?,
-        }
+        keep_in_step(global, &client, &project, &options, args.quiet).await?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
+/// Watches the project's files until Ctrl-C.
+pub(super) async fn keep_in_step(
+    global: &Global,
+    client: &Client,
+    project: &Project,
+    options: &Options,
+    quiet: bool,
+) -> Result<(), CommandError> {
+    // A rebuild deploys the files as they were read at the start, and fails and rolls back like any other deploy.
+    let redeploy = async || {
+        let plan = deploy::plan(client, project, options.clone()).await?;
+        let flags = RolloutFlags { yes: true, detach: false };
+        Box::pin(change::carry_out(client, plan, &flags, global.output, quiet)).await
+    };
+
+    // Waiting for a deploy has taken over the signal, so it no longer ends the program by itself.
+    tokio::select! {
+        biased;
+        _ = tokio::signal::ctrl_c() => Ok(()),
+        watched = Box::pin(watch::run(client, project, redeploy)) => watched,
+    }
+}
+
 /// Prints the plan, and answers whether anything would change.
-pub(super) async fn plan(global: &Global, source: Source) -> Result<bool, CommandError> {
-    let project = source.files.load()?;
-    let plan =
-        deploy::plan(&client::with_progress(global, Style::Auto), &project, source.options(true)).await?;
+pub(super) async fn plan(global: &Global, args: PlanArgs) -> Result<bool, CommandError> {
+    let project = project::load(global, args.source.files.options(global, args.name.stack)?).await?;
+    let options = Options { dry_run: true, ..args.source.options(ResolveImage::Always) };
+
+    let plan = deploy::plan(&client::with_progress(global, Style::Auto), &project, options).await?;
     show::print_plan(global.output, &plan);
     Ok(!plan.differences.is_empty())
 }
 
 /// Prints the plan, and tells by the exit code whether anything would change.
-pub(super) async fn diff(global: &Global, source: Source) -> Result<ExitCode, CommandError> {
-    Ok(if plan(global, source).await? { ExitCode::from(DIFFERS) } else { ExitCode::SUCCESS })
+pub(super) async fn diff(global: &Global, args: PlanArgs) -> Result<ExitCode, CommandError> {
+    Ok(if plan(global, args).await? { ExitCode::from(DIFFERS) } else { ExitCode::SUCCESS })
 }

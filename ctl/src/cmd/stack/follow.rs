@@ -1,5 +1,7 @@
 //! `ctl stack follow`, `sync` and `unfollow`.
 
+mod user;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -10,21 +12,22 @@ use serde_json::json;
 
 use super::deploy::{PreviewFlags, seconds};
 use super::runs;
-use crate::error::CommandError;
+use crate::cmd::folder::StackName;
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
 
 /// Build and deploy each new commit of a git branch, and preview pull requests
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Stack name
-    stack: String,
-    /// The repository's address, for HTTPS or SSH
-    url: String,
+    /// Stack name (default: that of the Compose file in this or a parent directory)
+    stack: Option<String>,
+    /// The repository's address, for HTTPS or SSH; without it, only the options that are given change
+    url: Option<String>,
     /// Branch to deploy (default: the repository's default branch)
     #[arg(long, short = 'b', value_name = "NAME")]
     branch: Option<String>,
-    /// The operator whose rights the deploys have (default: you)
+    /// The operator whose rights the deploys have (default: you; for an administrator, the operator git-STACK, which is created)
     #[arg(long = "as", value_name = "USER")]
     user: Option<String>,
     /// Compose file, from the repository's root; repeat to merge several (default: compose.yaml)
@@ -33,7 +36,7 @@ pub struct Args {
     /// Also deploy the services of this profile
     #[arg(long, value_name = "NAME")]
     profile: Vec<String>,
-    /// Secret that is placed beside the Compose file as .env
+    /// Secret that is laid over the repository's .env; `ctl env` sets single variables instead
     #[arg(long, value_name = "SECRET")]
     env_secret: Option<String>,
     /// Secret with TOKEN or USER:TOKEN, for a private repository and for commit statuses
@@ -72,6 +75,9 @@ pub struct Args {
     /// Deploy each open pull request of the repository itself as the preview STACK-pr-NUMBER
     #[arg(long = "previews")]
     preview: bool,
+    /// Deploy no more previews
+    #[arg(long, conflicts_with = "preview")]
+    no_previews: bool,
     /// How those are deployed.
     #[command(flatten)]
     previews: PreviewFlags,
@@ -95,59 +101,117 @@ pub struct SyncArgs {
     /// Do not wait
     #[arg(long, short = 'd')]
     detach: bool,
-    /// Stack name
-    stack: String,
+    /// Which stack.
+    #[command(flatten)]
+    stack: StackName,
 }
 
 /// Stop following git; the stack keeps running
 #[derive(Debug, clap::Args)]
 pub struct UnfollowArgs {
-    /// Stack name
-    stack: String,
+    /// Which stack.
+    #[command(flatten)]
+    stack: StackName,
 }
 
-fn request(args: Args) -> Result<FollowBranchRequest, CommandError> {
-    let read = |path: Option<PathBuf>| {
-        path.map_or(Ok(String::new()), |path| {
+/// The options of `base`, with those changed that the command line gives.
+fn request(args: Args, base: FollowBranchRequest) -> Result<FollowBranchRequest, CommandError> {
+    let read = |path: Option<PathBuf>, otherwise: String| {
+        path.map_or(Ok(otherwise), |path| {
             input::read(&path, input::MAX_BYTES)
                 .and_then(|bytes| compose::decode(&bytes))
                 .map_err(|error| CommandError::file(&path, &error))
         })
     };
+
+    let mut previews = base.previews.filter(|_| !args.no_previews);
+    if args.preview {
+        let base = previews.unwrap_or_default();
+        previews = Some(PullRequestPreviews {
+            data_from: args.previews.data_from.unwrap_or(base.data_from),
+            domain: args.previews.preview_domain.unwrap_or(base.domain),
+            env_secret: args.preview_env_secret.unwrap_or(base.env_secret),
+            max_previews: args.previews.max_previews.unwrap_or(base.max_previews),
+        });
+    }
+
     Ok(FollowBranchRequest {
-        stack: args.stack,
-        url: args.url.trim().to_owned(),
-        branch: args.branch.unwrap_or_default(),
-        user: args.user.unwrap_or_default(),
-        files: args.files,
-        profiles: args.profile,
-        credential: args.credential.unwrap_or_default(),
-        ssh_key: args.ssh_key.unwrap_or_default(),
-        known_hosts: read(args.known_hosts)?,
-        ca: read(args.ca)?,
-        env_secret: args.env_secret.unwrap_or_default(),
-        registry_secret: args.registry_secret.unwrap_or_default(),
-        forge_url: args.forge_url.unwrap_or_default(),
-        no_status: args.no_status,
-        interval_seconds: args.interval.unwrap_or_default(),
-        max_bytes: args.max_size.unwrap_or_default(),
-        allow_force_push: args.allow_force_push,
-        allow_http: args.allow_http,
-        previews: args.preview.then(|| PullRequestPreviews {
-            data_from: args.previews.data_from.unwrap_or_default(),
-            domain: args.previews.preview_domain.unwrap_or_default(),
-            env_secret: args.preview_env_secret.unwrap_or_default(),
-            max_previews: args.previews.max_previews.unwrap_or_default(),
-        }),
+        stack: base.stack,
+        url: base.url,
+        branch: args.branch.unwrap_or(base.branch),
+        user: args.user.unwrap_or(base.user),
+        files: if args.files.is_empty() { base.files } else { args.files },
+        profiles: if args.profile.is_empty() { base.profiles } else { args.profile },
+        credential: args.credential.unwrap_or(base.credential),
+        ssh_key: args.ssh_key.unwrap_or(base.ssh_key),
+        known_hosts: read(args.known_hosts, base.known_hosts)?,
+        ca: read(args.ca, base.ca)?,
+        env_secret: args.env_secret.unwrap_or(base.env_secret),
+        registry_secret: args.registry_secret.unwrap_or(base.registry_secret),
+        forge_url: args.forge_url.unwrap_or(base.forge_url),
+        no_status: args.no_status || base.no_status,
+        interval_seconds: args.interval.unwrap_or(base.interval_seconds),
+        max_bytes: args.max_size.unwrap_or(base.max_bytes),
+        allow_force_push: args.allow_force_push || base.allow_force_push,
+        allow_http: args.allow_http || base.allow_http,
+        previews,
     })
 }
 
-pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let stack = args.stack.clone();
+/// Warns of the options that a stack loses because the command has a URL, and so replaces them all.
+fn dropped_options(old: &FollowBranchRequest, new: &FollowBranchRequest) -> Option<String> {
+    let given = |request: &FollowBranchRequest| {
+        [
+            ("--file", !request.files.is_empty()),
+            ("--profile", !request.profiles.is_empty()),
+            ("--env-secret", !request.env_secret.is_empty()),
+            ("--credential", !request.credential.is_empty()),
+            ("--registry-secret", !request.registry_secret.is_empty()),
+            ("--previews", request.previews.is_some()),
+        ]
+    };
+
+    let pairs = given(old).into_iter().zip(given(new));
+    let dropped: Vec<&str> =
+        pairs.filter(|((_, had), (_, has))| *had && !has).map(|((name, _), _)| name).collect();
+    (!dropped.is_empty()).then(|| {
+        format!(
+            "{} no longer applies: with a URL, this command replaces all options; without one it keeps them",
+            dropped.join(", ")
+        )
+    })
+}
+
+pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, CommandError> {
+    // No stack's name has a colon.
+    if args.url.is_none() && args.stack.as_ref().is_some_and(|first| first.contains(':')) {
+        args.url = args.stack.take();
+    }
+    let stack = StackName { stack: args.stack.clone() }.find(global).await?;
     let detach = args.detach;
-    let request = request(args)?;
+
     let mut git = Target::from(global).git().await?;
-    let answer = git.follow_branch(request).await?.into_inner();
+    let old = runs::get(&mut git, &stack).await.ok().and_then(|followed| followed.options);
+    let base = match (&args.url, &old) {
+        (Some(url), _) => FollowBranchRequest {
+            stack: stack.clone(),
+            url: url.trim().to_owned(),
+            ..FollowBranchRequest::default()
+        },
+        (None, Some(old)) => old.clone(),
+        (None, None) => {
+            return Err(CommandError::new(
+                Kind::Usage,
+                format!("the address of the repository for {stack} is missing"),
+            )
+            .hint(format!("give it:  ctl stack follow {stack} URL")));
+        }
+    };
+    let request = request(args, base)?;
+    let dropped = old.and_then(|old| dropped_options(&old, &request));
+
+    let mut answer = user::follow(global, &mut git, request).await.map_err(advise_ca)?;
+    answer.warnings.extend(dropped);
     let follows = format!("{stack} follows branch {}", answer.branch);
     let lines = match answer.webhook_url.as_str() {
         "" => vec![format!(
@@ -171,24 +235,35 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     Ok(ExitCode::SUCCESS)
 }
 
+/// Git's own words do not say which option helps. They differ between its TLS libraries.
+fn advise_ca(error: CommandError) -> CommandError {
+    if ["certificate verif", "certificate problem"].iter().any(|words| error.message.contains(words)) {
+        return error.hint("if the forge has a private CA, give its certificate with  --ca FILE");
+    }
+    error
+}
+
 pub(super) async fn sync(global: &Global, args: SyncArgs) -> Result<ExitCode, CommandError> {
     let mut git = Target::from(global).git().await?;
-    let request =
-        SyncStackRequest { stack: args.stack.clone(), force: args.force, leave_data: args.leave_data };
+    let stack = args.stack.find(global).await?;
+    let request = SyncStackRequest {
+        stack: stack.clone(),
+        force: args.force,
+        leave_data: args.leave_data,
+        ..SyncStackRequest::default()
+    };
     let answer = git.sync_stack(request).await?;
     if !args.detach {
-        let run = runs::wait(&mut git, &args.stack, answer.get_ref().run).await?;
+        let run = runs::wait(&mut git, &stack, answer.get_ref().run).await?;
         output::list(global.output, &[ctl_client::view::git::RunRow::from(&run)]);
     }
     Ok(ExitCode::SUCCESS)
 }
 
 pub(super) async fn unfollow(global: &Global, args: UnfollowArgs) -> Result<ExitCode, CommandError> {
-    Target::from(global)
-        .git()
-        .await?
-        .unfollow_branch(UnfollowBranchRequest { stack: args.stack.clone() })
-        .await?;
-    output::result(global.output, &args.stack, &json!({"name": args.stack}));
+    let stack = args.stack.find(global).await?;
+
+    Target::from(global).git().await?.unfollow_branch(UnfollowBranchRequest { stack: stack.clone() }).await?;
+    output::result(global.output, &stack, &json!({"name": stack}));
     Ok(ExitCode::SUCCESS)
 }

@@ -4,8 +4,9 @@ use std::process::ExitCode;
 
 use ctl_client::Target;
 use ctl_client::view::stack::{RevisionRow, StackRow, local_name};
-use proto::v1::{GetStackRequest, ListStacksRequest, ListTasksRequest, ServiceLogsRequest, Stack};
+use proto::v1::{ListStacksRequest, ListTasksRequest, ServiceLogsRequest, Stack};
 
+use crate::cmd::folder::{self, StackName};
 use crate::cmd::listing::{self, Listing};
 use crate::cmd::service::{logs, ps};
 use crate::error::{CommandError, Kind};
@@ -16,8 +17,9 @@ use crate::output::shape::{self, Shape};
 /// A stack
 #[derive(Debug, clap::Args)]
 pub struct Named {
-    /// Stack name
-    stack: String,
+    /// Which one.
+    #[command(flatten)]
+    pub(super) stack: StackName,
 }
 
 /// List stacks
@@ -35,8 +37,9 @@ pub struct ServicesArgs {
     /// Which of them, and how.
     #[command(flatten)]
     listing: Listing,
-    /// Stack name
-    stack: String,
+    /// Of which stack.
+    #[command(flatten)]
+    stack: StackName,
 }
 
 /// List the tasks of a stack
@@ -45,8 +48,9 @@ pub struct PsArgs {
     /// Which of them, and how.
     #[command(flatten)]
     which: ps::Which,
-    /// Stack name
-    stack: String,
+    /// Of which stack.
+    #[command(flatten)]
+    stack: StackName,
 }
 
 /// Show the logs of a stack's services, merged by time
@@ -55,24 +59,19 @@ pub struct LogsArgs {
     /// Which lines of each task.
     #[command(flatten)]
     selection: logs::Selection,
-    /// Stack name
-    stack: String,
+    /// Of which stack.
+    #[command(flatten)]
+    stack: StackName,
     /// Only these services, by their names in the Compose file
     #[arg(value_name = "SERVICE")]
     services: Vec<String>,
 }
 
-async fn get(global: &Global, name: &str) -> Result<Stack, CommandError> {
-    let mut stacks = Target::from(global).stacks().await?;
-    Ok(stacks
-        .get_stack(GetStackRequest { stack: name.to_owned() })
-        .await?
-        .into_inner()
-        .stack
-        .unwrap_or_default())
+async fn get(global: &Global, name: &StackName) -> Result<Stack, CommandError> {
+    folder::get_stack(global, &name.find(global).await?).await
 }
 
-pub(super) async fn stacks(global: &Global, args: LsArgs) -> Result<ExitCode, CommandError> {
+pub(in crate::cmd) async fn stacks(global: &Global, args: LsArgs) -> Result<ExitCode, CommandError> {
     let listed = Target::from(global).stacks().await?.list_stacks(ListStacksRequest {}).await?;
     let rows: Vec<_> = listed.get_ref().stacks.iter().map(StackRow::from).collect();
     listing::print(args.format.as_ref(), global.output, &rows)?;
@@ -96,14 +95,32 @@ pub(super) async fn tasks(global: &Global, args: PsArgs) -> Result<ExitCode, Com
 }
 
 pub(super) async fn logs(global: &Global, args: LogsArgs) -> Result<ExitCode, CommandError> {
-    let LogsArgs { selection, stack, services } = &args;
-    let is = |name: &str, asked: &str| name == asked || local_name(stack, name) == asked;
+    let stack = args.stack.find(global).await?;
+    let outcome = logs_of(global, &args.selection, &stack, &args.services).await;
+
+    // In a project's folder, the first name may be a service's.
+    if outcome.as_ref().is_err_and(|error| error.kind == Kind::NotFound)
+        && let Some(here) = folder::stack_here(global, Some(&stack)).await.filter(|here| here.name != stack)
+    {
+        return logs_of(global, &args.selection, &here.name, &[vec![stack], args.services].concat()).await;
+    }
+    outcome
+}
+
+/// Prints the logs of these services of a stack, or of all.
+pub(in crate::cmd) async fn logs_of(
+    global: &Global,
+    selection: &logs::Selection,
+    stack: &str,
+    services: &[String],
+) -> Result<ExitCode, CommandError> {
+    let is = |name: &str, asked: &str| folder::is_called(stack, name, asked);
     let is_wanted = |name: &str| services.is_empty() || services.iter().any(|asked| is(name, asked));
-    let print = |request| logs::print(global, selection, request, logs::Prefix::Replica, is_wanted);
-    let of_stack = ServiceLogsRequest { stack: stack.clone(), ..selection.request() };
+    let print = |request| logs::print(global, selection, request, selection.prefix(), is_wanted);
+    let of_stack = ServiceLogsRequest { stack: stack.to_owned(), ..selection.request() };
     let of_service = |name: &String| ServiceLogsRequest { service: name.clone(), ..selection.request() };
 
-    let current = match get(global, stack).await {
+    let current = match folder::get_stack(global, stack).await {
         // Nodes keep the logs of a removed stack.
         Err(unknown) if unknown.kind == Kind::NotFound => {
             return print(of_stack)
@@ -125,7 +142,7 @@ pub(super) async fn logs(global: &Global, args: LogsArgs) -> Result<ExitCode, Co
     }
     names.retain(|name| is_wanted(name));
     let revision = of_stack.revision;
-    if let ([_], [name], 0) = (services.as_slice(), names.as_slice(), revision) {
+    if let ([_], [name], 0) = (services, names.as_slice(), revision) {
         return print(of_service(name)).await;
     }
     match print(of_stack).await {

@@ -1,60 +1,86 @@
-//! Reads the Compose files that the command line names.
+//! Reads the Compose files that the command line names, and `ctl stack config`.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use ctl_client::Project;
+use ctl_client::project::{self, By};
 
 use crate::cmd::container::options::refused::{List, Refusal, Refused, switch};
 use crate::error::{CommandError, Kind};
-use crate::output;
+use crate::global::Global;
+use crate::project_flags::ProjectFlags;
+use crate::terminal::Enter;
+use crate::{output, terminal};
 
 /// Which Compose files to read
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Files {
-    /// Compose file; repeat to merge several (default: compose.yaml in this or a parent directory)
-    #[arg(long = "file", short = 'f', short_alias = 'c', alias = "compose-file", value_name = "FILE")]
-    files: Vec<PathBuf>,
-    /// Directory that relative paths start from (default: that of the first file)
-    #[arg(long, value_name = "DIR")]
-    project_directory: Option<PathBuf>,
-    /// Read variables for interpolation from this file instead of .env
-    #[arg(long, value_name = "FILE")]
-    env_file: Vec<PathBuf>,
-    /// Also deploy the services of this profile
-    #[arg(long, value_name = "NAME")]
-    profile: Vec<String>,
-    /// Stack name, as in docker compose -p
-    #[arg(long, short = 'p', value_name = "STACK", conflicts_with = "stack")]
-    project_name: Option<String>,
+    /// As Compose has them.
+    #[command(flatten)]
+    flags: ProjectFlags,
     /// Make it the preview STACK-LABEL, which has its own hosts and data, and expires
     #[arg(long, value_name = "LABEL")]
     preview: Option<String>,
+}
+
+/// The name for a project's stack
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Name {
     /// Stack name (default: `name` in the file, else the name of its directory)
-    stack: Option<String>,
+    #[arg(conflicts_with = "project_name")]
+    pub(super) stack: Option<String>,
 }
 
 impl Files {
-    /// Merges and interpolates them.
-    pub(super) fn load(&self) -> Result<Project, CommandError> {
-        let working_dir = std::env::current_dir().map_err(|error| {
-            CommandError::new(Kind::Environment, format!("cannot read the current directory: {error}"))
-        })?;
-        let variables = std::env::vars_os();
-        let environment =
-            variables.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-        Project::load(&compose::Options {
-            working_dir,
-            files: self.files.clone(),
-            project_name: self.stack.clone().or_else(|| self.project_name.clone()),
-            project_dir: self.project_directory.clone(),
-            env_files: self.env_file.clone(),
-            profiles: self.profile.clone(),
-            environment: environment.collect(),
+    /// What the loader needs. `stack` is the name, if the command has it as an argument.
+    pub(super) fn options(
+        &self,
+        global: &Global,
+        stack: Option<String>,
+    ) -> Result<compose::Options, CommandError> {
+        let options = self.flags.after(global.project.as_ref()).options()?;
+
+        Ok(compose::Options {
+            project_name: stack.or(options.project_name.clone()),
             preview: self.preview.clone(),
-            repository: None,
+            ..options
         })
     }
+}
+
+/// Merges and interpolates the files with the stack's variables. A folder with only a Dockerfile is offered a Compose file.
+pub(super) async fn load(global: &Global, options: compose::Options) -> Result<Project, CommandError> {
+    let target = global.into();
+    let error = match project::load_for_deploy(&target, options.clone(), By::Hand).await {
+        Ok(project) => return Ok(project),
+        Err(error) => error,
+    };
+
+    let names_files = !options.files.is_empty() || options.environment.contains_key("COMPOSE_FILE");
+    let directory = options.working_dir.join(options.project_dir.clone().unwrap_or_default());
+    if names_files || error.kind != Kind::Invalid || compose::starter_file(&directory, false).is_none() {
+        return Err(error);
+    }
+
+    let has_default_domain = !project::default_domain(&target).await.is_empty();
+    let text = compose::starter_file(&directory, has_default_domain).unwrap_or_default();
+    if !terminal::stdin_is_terminal() {
+        let error = error
+            .hint("this folder has a Dockerfile; to deploy that, save these lines as compose.yaml:")
+            .hint("");
+        return Err(text.lines().fold(error, CommandError::hint));
+    }
+
+    output::note(&format!("This folder has a Dockerfile, but no Compose file. This one would do:\n\n{text}"));
+    if !terminal::agrees("Save it as compose.yaml?", Enter::Yes) {
+        return Err(error);
+    }
+    let path = directory.join("compose.yaml");
+    let saved = std::fs::File::create_new(&path)
+        .and_then(|mut file| std::io::Write::write_all(&mut file, text.as_bytes()));
+    saved.map_err(|error| CommandError::file(&path, &error))?;
+
+    project::load_for_deploy(&target, options, By::Hand).await
 }
 
 /// Print the Compose model after merging and interpolation, as JSON
@@ -63,9 +89,15 @@ pub struct ConfigArgs {
     /// The Compose files.
     #[command(flatten)]
     files: Files,
+    /// Lay the stack's variables over the env files, as a deploy does; this asks the cluster
+    #[arg(long)]
+    with_variables: bool,
     /// Options of Docker's that are refused.
     #[command(flatten)]
     refused: Refused<OfConfig>,
+    /// Its stack.
+    #[command(flatten)]
+    name: Name,
 }
 
 #[derive(Debug, Default)]
@@ -79,9 +111,11 @@ impl List for OfConfig {
 }
 
 /// `ctl stack config`.
-pub(super) fn print(args: &ConfigArgs) -> Result<ExitCode, CommandError> {
+pub(in crate::cmd) async fn print(global: &Global, args: ConfigArgs) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
-    let project = args.files.load()?;
+    let options = args.files.options(global, args.name.stack)?;
+    let project = if args.with_variables { load(global, options).await? } else { Project::load(&options)? };
+
     output::warnings(project.warnings());
     output::json(&project.to_json());
     Ok(ExitCode::SUCCESS)

@@ -1,4 +1,4 @@
-//! `ctl stack rm`.
+//! `ctl stack rm` and `ctl down`.
 
 use std::collections::{BTreeSet, HashMap};
 use std::process::ExitCode;
@@ -9,10 +9,13 @@ use proto::v1::volumes_client::VolumesClient;
 use proto::v1::{ClusterVolume, GetCallerRequest, ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest};
 
 use super::change;
+use crate::cmd::folder;
 use crate::cmd::volume::{cluster, records};
+use crate::context::Config;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::build::Style;
+use crate::project_flags::ProjectFlags;
 use crate::{client, output, terminal};
 
 /// Remove stacks with their services, networks, secrets and configs
@@ -33,12 +36,102 @@ pub struct Args {
     /// Do not wait until everything is removed
     #[arg(long, short = 'd')]
     detach: bool,
-    /// Stack names
-    #[arg(required = true, value_name = "STACK")]
+    /// Stack names (default: that of the Compose file in this or a parent directory, after a question)
+    #[arg(value_name = "STACK")]
     stacks: Vec<String>,
 }
 
-pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+/// Remove the services, networks, secrets and configs of the project here
+#[derive(Debug, clap::Args)]
+pub struct DownArgs {
+    /// Which project.
+    #[command(flatten)]
+    project: ProjectFlags,
+    /// Also remove its volumes on all nodes; they stay in the trash for a day
+    #[arg(long, short = 'v')]
+    volumes: bool,
+    /// Also remove the images that were sent to the nodes for it, unless other services use them
+    #[arg(long, value_name = "TYPE", value_parser = ["local", "all"])]
+    rmi: Option<String>,
+    /// Do not ask; without a terminal, --volumes needs this
+    #[arg(long, short = 'y', alias = "force")]
+    yes: bool,
+    /// Accepted for Compose's sake: all of the stack's services are removed
+    #[arg(long, hide = true)]
+    remove_orphans: bool,
+    /// Refused, with what to do instead
+    #[arg(hide = true)]
+    services: Vec<String>,
+}
+
+/// `ctl down`.
+pub async fn down(global: &Global, args: DownArgs) -> Result<ExitCode, CommandError> {
+    let global = &Global { project: Some(args.project.after(global.project.as_ref())), ..global.clone() };
+    let stack = folder::stack_name(global).await?;
+    if let Some(name) = args.services.first() {
+        return Err(CommandError::new(
+            Kind::Usage,
+            format!("`ctl down` is for the whole stack, here {stack}, and takes no names"),
+        )
+        .hint(format!("to stop one service:  ctl service scale {}=0", compose::service_name(&stack, name)))
+        .hint("to name another stack, write  -p STACK"));
+    }
+
+    let is_deployed = match folder::get_stack(global, &stack).await {
+        Err(error) if error.kind == Kind::NotFound => false,
+        found => found.map(|_| true)?,
+    };
+    if !args.yes && args.volumes && !terminal::stdin_is_terminal() {
+        return Err(CommandError::new(
+            Kind::Usage,
+            "--volumes deletes data, and standard input is not a terminal to ask",
+        )
+        .hint("if that is what you want, add --yes"));
+    }
+    if !args.yes && !args.volumes && is_deployed && terminal::stdin_is_terminal() {
+        confirm_removal(global, &stack)?;
+    }
+
+    let stacks = vec![stack.clone()];
+    let args = Args {
+        volumes: args.volumes,
+        now: false,
+        rmi: args.rmi.is_some(),
+        force: args.yes,
+        detach: false,
+        stacks,
+    };
+    match run(global, args).await {
+        // As with Compose, a script may begin with it.
+        Err(error) if error.kind == Kind::NotFound && !is_deployed => {
+            output::note(&format!("stack {stack} is not deployed"));
+            Ok(ExitCode::SUCCESS)
+        }
+        outcome => outcome,
+    }
+}
+
+/// The user has named neither the stack nor the cluster, and may have a laptop's containers in mind.
+fn confirm_removal(global: &Global, stack: &str) -> Result<(), CommandError> {
+    let context = global.context.clone().unwrap_or(Config::known()?.current);
+
+    if terminal::confirm(&format!(
+        "This removes stack {stack} from the cluster {context}; its volumes stay. Continue?"
+    ))? {
+        return Ok(());
+    }
+    Err(CommandError::internal("cancelled; nothing was removed"))
+}
+
+pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, CommandError> {
+    if args.stacks.is_empty() {
+        let stack = folder::stack_name(global).await?;
+        if !args.force && !args.volumes {
+            confirm_removal(global, &stack)?;
+        }
+        args.stacks.push(stack);
+    }
+
     if args.volumes && is_operator_without_stacks(global).await.unwrap_or_default() {
         output::warnings(&["volumes will stay: only an admin, or an operator who was given the stack with \
                             `ctl user stacks`, may remove them"

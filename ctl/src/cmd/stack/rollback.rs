@@ -7,6 +7,7 @@ use ctl_client::deploy;
 use super::change::{self, RolloutFlags};
 use super::show;
 use crate::client;
+use crate::cmd::folder::StackName;
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::build::Style;
@@ -23,28 +24,31 @@ pub struct Args {
     /// Whether to ask, and to wait.
     #[command(flatten)]
     flags: RolloutFlags,
-    /// Stack name
-    stack: String,
+    /// Which stack.
+    #[command(flatten)]
+    stack: StackName,
 }
 
 /// Stop the deploy that is in progress and roll it back
 #[derive(Debug, clap::Args)]
 pub struct CancelArgs {
-    /// Stack name
-    stack: String,
+    /// Of which stack.
+    #[command(flatten)]
+    stack: StackName,
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.flags.check()?;
     let client = client::with_progress(global, Style::Auto);
-    let plan = deploy::plan_rollback(&client, &args.stack, args.to, args.volumes).await?;
+    let plan = deploy::plan_rollback(&client, &args.stack.find(global).await?, args.to, args.volumes).await?;
     change::carry_out(&client, plan, &args.flags, global.output, false).await?;
     Ok(ExitCode::SUCCESS)
 }
 
 pub(super) async fn cancel(global: &Global, args: CancelArgs) -> Result<ExitCode, CommandError> {
-    let rollout = deploy::cancel(&client::with_progress(global, Style::Auto), &args.stack).await?;
-    let stack = change::wait(&args.stack, false, async |report| rollout.rolled_back(report).await).await?;
+    let name = args.stack.find(global).await?;
+    let rollout = deploy::cancel(&client::with_progress(global, Style::Auto), &name).await?;
+    let stack = change::wait(&name, false, async |report| rollout.rolled_back(report).await).await?;
     show::print_stack(global.output, &stack);
     Ok(ExitCode::SUCCESS)
 }

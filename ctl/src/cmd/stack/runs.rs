@@ -9,6 +9,7 @@ use proto::v1::git_client::GitClient;
 use proto::v1::{FollowedStack, GetRunOutputRequest, GitRun, ListFollowedStacksRequest, git_run::State};
 use safe_text::printable;
 
+use crate::cmd::folder;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
@@ -26,11 +27,29 @@ pub struct Args {
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut git = Target::from(global).git().await?;
-    match (args.stack, args.run) {
+    let Args { mut stack, mut run } = args;
+    // In a project's folder, a number alone is a run of its stack.
+    if let Some(name) = &stack
+        && let (Ok(number), None) = (name.parse(), run)
+        && get(&mut git, name).await.is_err()
+        && let Ok(here) = folder::stack_name(global).await
+    {
+        (stack, run) = (Some(here), Some(number));
+    }
+
+    match (stack, run) {
         (None, _) => {
             let stacks =
                 git.list_followed_stacks(ListFollowedStacksRequest::default()).await?.into_inner().stacks;
+            let here = folder::stack_name(global)
+                .await
+                .ok()
+                .filter(|here| stacks.iter().any(|stack| stack.name == *here));
+
             output::list(global.output, &Vec::from_iter(stacks.into_iter().map(FollowRow::from)));
+            if let Some(here) = here {
+                output::note(&format!("the runs of this folder's stack:  ctl stack runs {here}"));
+            }
         }
         (Some(stack), None) => {
             let followed = get(&mut git, &stack).await?;
@@ -48,7 +67,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     Ok(ExitCode::SUCCESS)
 }
 
-async fn get(git: &mut GitClient, stack: &str) -> Result<FollowedStack, CommandError> {
+pub(super) async fn get(git: &mut GitClient, stack: &str) -> Result<FollowedStack, CommandError> {
     let mut listed =
         git.list_followed_stacks(ListFollowedStacksRequest { stack: stack.to_owned() }).await?.into_inner();
     listed.stacks.pop().ok_or_else(|| {
@@ -80,7 +99,11 @@ fn waits(stack: &str, run: &GitRun) -> CommandError {
 }
 
 /// Shows the output of the branch's runs from the number `first` on, until one of them has deployed its commit or failed.
-pub(super) async fn wait(git: &mut GitClient, stack: &str, first: u64) -> Result<GitRun, CommandError> {
+pub(in crate::cmd) async fn wait(
+    git: &mut GitClient,
+    stack: &str,
+    first: u64,
+) -> Result<GitRun, CommandError> {
     let mut next = GetRunOutputRequest { stack: stack.to_owned(), run: first, offset: 0 };
     let mut problems = Vec::new();
     loop {

@@ -17,6 +17,7 @@ pub(super) fn print_plan(format: Format, planned: &Plan) {
         }
     }
     output::warnings(&planned.warnings);
+    output::warnings(&planned.risks);
 }
 
 /// A summary, a line for each object, and where the data is.
@@ -63,7 +64,7 @@ pub(super) fn print_stack(format: Format, stack: &Stack) {
 }
 
 /// `shop: web 3/3  db 1/1`, and where it is reached.
-pub(super) fn stack(stack: &Stack) -> String {
+pub(in crate::cmd) fn stack(stack: &Stack) -> String {
     let count = |service: &Service| {
         let spec = service.spec.as_ref()?;
         let name = local_name(&stack.name, &spec.name);
@@ -88,6 +89,7 @@ mod tests {
     fn difference(kind: &str, name: &str, action: Action, detail: &str, rollout: &str) -> StackDifference {
         let details = Vec::from_iter((!detail.is_empty()).then(|| detail.to_owned()));
         StackDifference {
+            has_data: false,
             kind: kind.into(),
             name: name.into(),
             action: action.into(),

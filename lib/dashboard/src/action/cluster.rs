@@ -21,6 +21,8 @@ pub(super) async fn roll_back_stack(view: &View, plan: &mut Plan) -> Result<Step
         roll_back_volumes: false,
         commit: None,
         preview: None,
+        variables_version: None,
+        variable_uses: None,
         stack: name.to_owned(),
         to: Some(v1::stack_change::To::RollBack(to)),
     });

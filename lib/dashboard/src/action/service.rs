@@ -208,5 +208,7 @@ pub(super) async fn abort(view: &View, plan: &mut Plan) -> Result<Step> {
         format!("Cancels the deploy of stack {stack} by {}, and undoes all its changes:", deploy.user);
     plan.details = crate::objects::differences(&deploy.differences);
     plan.command = view.ctl(&["stack", "cancel", &stack]);
-    Ok(Step::call(async move { client.cancel_deploy(v1::CancelDeployRequest { stack }).await }))
+    Ok(Step::call(
+        async move { client.cancel_deploy(v1::CancelDeployRequest { stack, to_replace: false }).await },
+    ))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use container_spec::route::Route;
-use container_spec::task::MAX_ARCHIVE_BYTES;
+use container_spec::task::{MAX_ARCHIVE_BYTES, PRE_START_LABEL};
 use controller_api::{access, convert};
 use controller_ca::file_value;
 use controller_core::spec::registry;
@@ -64,33 +64,58 @@ pub(super) fn live(state: &State, stack: &str) -> StackContent {
     }
 }
 
+/// The stack as it runs, in an order in which it can be deployed.
+pub(super) fn as_it_runs(live: &StackContent) -> Result<StackContent, Status> {
+    let mut services = live.services.clone();
+    for service in &mut services {
+        service.depends_on.retain(|other| live.service(&other.service).is_some());
+    }
+    Ok(StackContent { services: ordered(services)?, ..live.clone() })
+}
+
 /// The stack as it runs, with new digests for the services that follow their tags.
 pub(super) fn updated(
     trial: &mut Trial<'_>,
     live: &StackContent,
     updates: &[Update],
 ) -> Result<StackContent, Status> {
-    let mut services = live.services.clone();
-    for service in &mut services {
-        service.depends_on.retain(|other| live.service(&other.service).is_some());
+    let mut content = as_it_runs(live)?;
+    for service in &mut content.services {
         let is_meant = |update: &&Update| {
-            update.spec.name == service.spec.name
+            let step_of = service.spec.labels.get(PRE_START_LABEL);
+            let is_its_step =
+                step_of.is_some() && step_of == update.spec.compose.as_ref().map(|compose| &compose.name);
+            (update.spec.name == service.spec.name || is_its_step)
                 && update.spec.container.image == service.spec.container.image
         };
         if let Some(update) = updates.iter().find(is_meant) {
             service.digest = Some(update.digest.clone());
             service.spec.container.architectures.clone_from(&update.spec.container.architectures);
             // With the revision itself: a deploy may fail before this service has had its turn.
-            trial.set_up(update.record())?;
+            if !service.is_pre_start() {
+                trial.set_up(update.record())?;
+            }
         }
     }
-    Ok(StackContent { services: ordered(services)?, ..live.clone() })
+    Ok(content)
 }
 
 /// An earlier revision. Unless `with_volumes`, its services keep the data that they have now.
 pub(super) fn rolled_back(trial: &mut Trial<'_>, earlier: &StackContent, with_volumes: bool) -> StackContent {
     let state = &trial.state;
     let mut content = earlier.clone();
+
+    let runs_anew = |service: &mut StackService| {
+        let live = state.service_by_name(&service.spec.name);
+        let is_same = live.is_some_and(|live| {
+            live.spec.container == service.spec.container && live.template.digest == service.digest
+        });
+        service.is_pre_start() && !is_same
+    };
+    for step in content.services.extract_if(.., runs_anew) {
+        trial.notes.push(format!("{} does not run: a rollback runs no pre_start step", step.spec.name));
+    }
+
     for service in content.services.iter_mut().filter(|_| !with_volumes) {
         if let Some(now) = state.service_by_name(&service.spec.name) {
             trial.warnings.extend(volume::plan::keep_data(state, &now.spec, &mut service.spec));
@@ -180,11 +205,34 @@ pub(super) async fn asked(
         content.services.push(service);
     }
     trial.warnings.sort();
+    if spec.is_partial {
+        // An older leader would remove the other services.
+        if !trial.state.records(controller_core::generation::VARIABLES) {
+            return Err(Status::failed_precondition(
+                "a controller is too old to deploy single services; upgrade it",
+            ));
+        }
+        add_the_rest(&mut content, before)?;
+    }
     content.services = ordered(content.services)?;
     for (name, ports) in unnumbered.iter().filter(|(_, ports)| !ports.is_empty()) {
         compose::number_ports(trial, &mut content, name, ports)?;
     }
     Ok(content)
+}
+
+/// Adds what the stack has now and a deploy of some of its services does not name.
+fn add_the_rest(content: &mut StackContent, live: &StackContent) -> Result<(), Status> {
+    let StackContent { mut services, mut networks, mut files } = as_it_runs(live)?;
+
+    services.retain(|service| content.service(&service.spec.name).is_none());
+    networks.retain(|network| content.networks.iter().all(|named| named.spec.name != network.spec.name));
+    files.retain(|has| content.files.iter().all(|named| named.file != has.file));
+
+    content.services.extend(services);
+    content.networks.extend(networks);
+    content.files.extend(files);
+    Ok(())
 }
 
 fn files_of_routes(services: &[v1::StackService]) -> BTreeSet<(FileKind, String)> {

@@ -83,8 +83,7 @@ fn update(state: &State, service: &Service, is_rollback: bool) -> String {
     let starts_first =
         spec.update.order == Order::StartFirst && !data::overrides_start_first(state, spec, true);
     parts.push(if starts_first { "start-first" } else { "stop-first" }.to_owned());
-    let health = spec.options.health.as_ref();
-    if health.is_some_and(|health| health.test.first().is_some_and(|kind| kind != "NONE")) {
+    if spec.has_health_check() {
         parts.push("health-gated".to_owned());
     }
     parts.join(", ")

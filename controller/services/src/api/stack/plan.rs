@@ -17,7 +17,7 @@ use controller_core::rollout::{self, first_start};
 use controller_core::volume::survey::Survey;
 use controller_core::{
     ADMIN, Action, Command, Difference, PublishedPort, Refusal, Stack, StackContent, StackRevision,
-    StackState, StackStep, State, Timestamp, generation, is_of_stack, routes, try_apply,
+    StackService, StackState, StackStep, State, Timestamp, generation, is_of_stack, routes, try_apply,
 };
 use controller_routes::check;
 use controller_volumes::api::{backup, cluster_volume, data};
@@ -26,7 +26,7 @@ use proto::v1;
 use proto::v1::stack_change::To;
 use tonic::Status;
 
-use super::{compose, content, describe, folders, network, preview, rights, start_check};
+use super::{compose, content, describe, folders, network, preview, rights, start_check, variables};
 use crate::api::follow::{self, Update};
 use crate::{Context, deploy};
 
@@ -46,6 +46,40 @@ pub(super) struct Plan {
 }
 
 impl Plan {
+    /// For a stack that is as wanted: the deploy is recorded if it ends a failure, or brings another commit or other variables.
+    pub(super) fn redeploy(&self, state: &State) -> Option<Command> {
+        let stack = state.stack(&self.stack).filter(|_| state.records(generation::VARIABLES))?;
+        let current = stack.current()?;
+        let StackRevision { commit, variables, started_at: at, .. } = self.revision.clone();
+
+        let ends_failure = stack.revisions.last()?.number != current.number && !stack.is_redeployed();
+        if !ends_failure && stack.live_commit() == commit.as_ref() && current.variables == variables {
+            return None;
+        }
+        let step = StackStep::Redeploy { commit, variables };
+        Some(Command::ChangeStack {
+            name: self.stack.clone(),
+            version: self.version,
+            step,
+            commands: Vec::new(),
+            at,
+        })
+    }
+
+    /// Whether a service that this plan removes writes to a volume or a path of a node.
+    pub(super) fn removes_writer(&self, state: &State, difference: &Difference) -> bool {
+        let is_removed = difference.kind == "service" && difference.action == Action::Remove;
+        let Some(service) = state.service_by_name(&difference.name).filter(|_| is_removed) else {
+            return false;
+        };
+        if self.before.service(&difference.name).is_some_and(StackService::is_pre_start) {
+            return false;
+        }
+
+        service.spec.options.mounts.iter().any(|mount| mount.writes_data())
+            || state.tasks_of_service(&service.id).any(|task| !task.slot_volumes.is_empty())
+    }
+
     /// Chooses the subnets of new networks again, since other deploys may have taken them. Answers whether the numbers that
     /// ports were given are still free.
     pub(super) fn refresh(&mut self, context: &Context) -> Result<bool, Status> {
@@ -143,7 +177,7 @@ pub(super) fn foreign(kind: &str, name: &str) -> Status {
     Status::already_exists(format!("{kind} {name} exists but is not part of this stack; remove it, or {way}"))
 }
 
-pub(super) fn user_name(state: &State, caller: &Caller) -> String {
+pub(in crate::api) fn user_name(state: &State, caller: &Caller) -> String {
     caller.user(state).map_or(caller.id(), |user| &user.name).to_owned()
 }
 
@@ -155,7 +189,16 @@ pub(super) async fn plan(
 ) -> Result<Plan, Status> {
     let to = change.to.ok_or_else(|| Status::invalid_argument("change: must deploy, roll back or remove"))?;
     let goal = match to {
-        To::Deploy(spec) => Goal::Deploy { spec, preview: change.preview },
+        To::Deploy(spec) => {
+            let is_partial = spec.is_partial;
+            let given = variables::Given {
+                version: change.variables_version,
+                uses: change.variable_uses,
+                is_partial,
+            };
+            Goal::Deploy { spec, preview: change.preview, variables: Box::new(given) }
+        }
+        To::Variables(_) => Goal::Variables,
         To::RollBack(number) => Goal::RollBack { number, with_volumes: change.roll_back_volumes },
         To::Remove(_) => Goal::Remove,
     };
@@ -194,7 +237,8 @@ pub(super) async fn plan_start_check(
 }
 
 enum Goal<'a> {
-    Deploy { spec: v1::StackSpec, preview: Option<v1::PreviewRequest> },
+    Deploy { spec: v1::StackSpec, preview: Option<v1::PreviewRequest>, variables: Box<variables::Given> },
+    Variables,
     RollBack { number: u64, with_volumes: bool },
     Remove,
     Updates(&'a [Update]),
@@ -217,12 +261,22 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
     let mut folders = Vec::new();
     let mut wanted = match goal {
         Goal::Updates(updates) => {
-            revision.commit = stack.and_then(|stack| stack.current()?.commit.clone());
+            revision.commit = stack.and_then(Stack::live_commit).cloned();
+            revision.variables = stack.and_then(|stack| stack.current()?.variables.clone());
             content::updated(&mut trial, &before, updates)?
         }
-        Goal::Deploy { mut spec, preview } => {
+        Goal::Variables => {
+            let (content, deployed) = variables::content(&mut trial, stack, &before)?;
+            let running =
+                stack.and_then(|stack| stack.live_commit().or(stack.running_revision()?.commit.as_ref()));
+            revision.commit = running.cloned();
+            revision.variables = Some(deployed);
+            content
+        }
+        Goal::Deploy { mut spec, preview, variables } => {
             folders.append(&mut spec.folders);
             preview::mark(&mut trial, preview.as_ref())?;
+            revision.variables = variables::of_deploy(&mut trial, stack, *variables)?;
             let wanted = content::asked(&mut trial, &before, spec).await?;
             if let Some(preview) = &preview {
                 preview::clone_data(&mut trial, &mut state, preview, &wanted).await?;
@@ -243,6 +297,7 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
             }
             revision.restores = Some(earlier.number);
             revision.commit.clone_from(&earlier.commit);
+            revision.variables.clone_from(&earlier.variables);
             content::rolled_back(&mut trial, &earlier.content, with_volumes)
         }
         Goal::Remove if stack.is_none() && before == StackContent::default() => {

@@ -43,7 +43,7 @@ fn a_preview_keeps_nothing_that_production_has() {
     };
     let project = Project::load(&options).unwrap();
     let mut stack = project.translate().unwrap();
-    crate::deploy::routes::add(&project, &mut stack).unwrap();
+    crate::deploy::routes::add(&project, &mut stack, &[]).unwrap();
     rewrite(&mut stack, project.files.preview().unwrap(), &PreviewOptions::default());
 
     let [log, web] = &Vec::from_iter(stack.spec.services.into_iter().filter_map(|service| service.spec))[..]

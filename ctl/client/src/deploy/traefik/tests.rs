@@ -16,7 +16,7 @@ fn translated(services: &str, cluster: &[ServiceSpec]) -> Translated {
     let directory = tempfile::tempdir().unwrap();
     let project = crate::project::tests::load(directory.path(), &format!("services:\n{services}"));
     let mut stack = project.translate().unwrap();
-    crate::deploy::routes::add(&project, &mut stack).unwrap();
+    crate::deploy::routes::add(&project, &mut stack, &[]).unwrap();
     add(&project, &mut stack, cluster);
     stack
 }
