@@ -10,7 +10,7 @@ const REFUSED: [&str; 10] = [
     "bake",
     "buildx",
     "checkpoint",
-    "compose",
+    "compose stop",
     "manifest",
     "plugin",
     "search",

@@ -6,6 +6,7 @@ mod follow;
 mod preview;
 mod pull_requests;
 mod recovery;
+mod variables;
 
 use itest::cluster::Cluster;
 use itest::programs::Daemon;

@@ -6,6 +6,7 @@ mod app;
 mod bad_input;
 mod compose;
 mod control;
+mod daily;
 mod deploy;
 mod dev;
 mod endurance;

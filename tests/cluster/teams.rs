@@ -34,6 +34,7 @@ fn beside_another_team(shell: &Shell<'_>) {
     shell.enable("");
     shell.write("marked.yaml", MARKED);
     shell.write("keys", "RESTIC_PASSWORD=sesame\n");
+    shell.run("ctl env set -p marked TOKEN=sesame; ctl env set -p marked --previews TOKEN=sesame");
     shell.run("image sesame $R/marked/db:1; ctl deploy --yes -f marked.yaml");
     shell.run("ctl user create team --role operator --stack shop --stack 'shop-pr-*' --out team");
 }

@@ -132,6 +132,35 @@ impl Pair {
         self.refused("ctl import swarm --host ssh://second", 5, &["cannot read the Swarm", "manager"]);
     }
 
+    /// The second machine is the laptop here.
+    fn one_command_gets_access_also_where_only_ssh_gets_through(&self) {
+        let key = self.second.run("su deploy -c \"mkdir -p /tmp/laptop && ssh-keygen -q -t ed25519 -N '' -f /tmp/laptop/key\" && cat /tmp/laptop/key.pub");
+        self.first.run(&format!("echo '{key}' >> .ssh/authorized_keys"));
+        self.second.run("printf 'StrictHostKeyChecking accept-new\\nIdentityFile /tmp/laptop/key\\n' > /home/deploy/.ssh/config");
+        let as_laptop = |line: &str| self.second.run(&format!("su - deploy -c '{line}' 2>&1"));
+
+        assert!(as_laptop("ctl context connect root@192.0.2.1").contains("as the new administrator deploy"));
+        assert!(as_laptop("ctl context connect root@192.0.2.1").contains("exists already"));
+        assert!(as_laptop("ctl context ls").contains("192.0.2.1:7443"));
+        assert!(as_laptop("ctl node ls").contains("n2"));
+
+        self.second.run(
+            "nft 'add table inet laptop; add chain inet laptop out { type filter hook output priority 0; }; \
+                         add rule inet laptop out meta skuid deploy tcp dport 7443 drop'",
+        );
+        assert!(
+            as_laptop("ctl context connect --name walled root@192.0.2.1")
+                .contains("through ssh://root@192.0.2.1")
+        );
+        assert!(as_laptop("ctl node ls").contains("n2"));
+        // A bundle must not name the ssh login of whoever made it.
+        assert!(
+            as_laptop("ctl user create guest --out guest && cat guest/config.json")
+                .contains("192.0.2.1:7443")
+        );
+        self.second.run("nft delete table inet laptop");
+    }
+
     fn an_upgrade_stops_when_the_status_gets_worse_and_is_continued(&self) {
         let versions = || {
             [&self.first, &self.second]
@@ -263,6 +292,7 @@ fn a_host_is_added_used_and_uninstalled_over_ssh() {
     }
     pair.a_host_is_added_through_sudo();
     pair.contexts_go_through_ssh();
+    pair.one_command_gets_access_also_where_only_ssh_gets_through();
     pair.an_upgrade_stops_when_the_status_gets_worse_and_is_continued();
     pair.a_node_is_uninstalled();
     if suite::is_stress() {

@@ -1,4 +1,4 @@
-//! `docs/start/README.md`, word for word, on two fresh hosts.
+//! `docs/start/README.md`, word for word, on two fresh hosts and a laptop.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use crate::machine::Machine;
 use crate::outside::Internet;
 use crate::transcript;
 
-const MAX_COMMANDS: usize = 10;
+const MAX_COMMANDS: usize = 12;
 const MIRROR: &str = r#"[registry."docker.io"]
 mirrors = ["192.0.2.1:5000"]
 [registry."192.0.2.1:5000"]
@@ -24,8 +24,11 @@ fn two_empty_servers_get_an_application_with_https_a_backup_and_a_restore() {
     let dir = internet.dir();
     let hub = Registry::start_at(&internet.host, dir, "192.0.2.1:5000");
     hub.push("library/busybox", "latest", &itest::image::busybox(&["sh"]));
-    let [one, two] = Machine::with_ssh(&lan, ["one", "two"]);
-    for machine in [&one, &two] {
+    let [one, two, laptop] = Machine::with_ssh(&lan, ["one", "two", "laptop"]);
+    laptop.run("echo 192.0.2.11 one >> /etc/hosts && echo 'StrictHostKeyChecking accept-new' > .ssh/config");
+    let key = laptop.run("ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519 && cat .ssh/id_ed25519.pub");
+    one.run(&format!("echo '{key}' > .ssh/authorized_keys"));
+    for machine in [&one, &two, &laptop] {
         internet.introduce_to(machine);
         machine.run("echo 192.0.2.12 visits.example.com >> /etc/hosts");
         machine.run(&format!("mkdir /etc/roadstead && echo '{MIRROR}' > /etc/roadstead/registries.toml"));
@@ -38,20 +41,24 @@ fn two_empty_servers_get_an_application_with_https_a_backup_and_a_restore() {
     while let Some(prose) = parts.next() {
         let quoted: Vec<&str> = prose.split('`').skip(1).step_by(2).collect();
         for shown in quoted.iter().filter(|text| text.starts_with("visit ")) {
-            assert_eq!(one.until("curl -fsS https://visits.example.com"), *shown);
+            assert_eq!(laptop.until("curl -fsS https://visits.example.com"), *shown);
             visits.push(*shown);
         }
         match parts.next().and_then(|block| block.split_once('\n')) {
             Some(("console", block)) => {
                 for step in transcript::steps(block) {
-                    step.run(if step.host == "one" { &one } else { &two });
+                    step.run(match step.host {
+                        "one" => &one,
+                        "two" => &two,
+                        _ => &laptop,
+                    });
                     commands += 1;
                 }
             }
             Some((_, content)) => {
                 let file = dir.join(quoted.last().expect("the text before a file names it"));
                 fs::write(&file, content).expect("the test's directory is writable");
-                one.copy(&file, "/root");
+                laptop.copy(&file, "/root");
             }
             None => {}
         }

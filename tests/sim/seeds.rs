@@ -42,6 +42,8 @@ fn the_simulator_reaches_rare_events() {
         "leases that ended",
         "slow agents",
         "awaited nodes given up",
+        "deploys with a migration",
+        "deploys that changed nothing",
     ];
     let has_reached_all = (1..1000).step_by(20).any(|first| {
         let counts = text(&sim(&["20", &first.to_string()]));

@@ -170,7 +170,7 @@ pub(crate) async fn resolve(
             let architectures = linux.map(|platform| platform.architecture).collect();
             v1::ResolveImageResponse { digest, architectures, confirmed, ..answer }
         }
-        Err(PullError::NotFound { .. }) => answer,
+        Err(PullError::NotFound { .. }) => v1::ResolveImageResponse { not_found: true, ..answer },
         Err(fault) => v1::ResolveImageResponse {
             reason: error::of_service_image(&fault),
             unavailable: fault.is_outage(),

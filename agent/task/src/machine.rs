@@ -219,7 +219,11 @@ fn not_healthy_yet(task: &Task, health: &Health, observed: &Observed, now: u64) 
                 TaskState::Starting,
                 observed,
                 now,
-                &format!("not healthy yet: {}", shorten(output)),
+                // That is usual while a program starts, and a whole stack trace would look like a failure.
+                &format!(
+                    "not healthy yet: {}",
+                    shorten(output.trim_end().lines().last().unwrap_or_default())
+                ),
             ) {
                 Action::Advance(status) => Action::Advance(Status { has_check_output: true, ..status }),
                 action => action,

@@ -33,7 +33,7 @@ struct Answer {
 }
 
 impl Answer {
-    /// Of the controller that it is connected to.
+    /// How the cluster that the node is connected to is related to this one.
     fn kinship(&self, state: &State) -> Option<Kinship> {
         if self.said.has_session { Some(Kinship::of(state, self.said.lineage)) } else { None }
     }

@@ -57,13 +57,21 @@ pub enum Lookup {
 pub struct Unresolved {
     /// For the user.
     pub reason: String,
-    /// The registry is down, as opposed to refusing.
-    is_outage: bool,
+    cause: Cause,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The registry is down.
+    Outage,
+    /// Neither the registry nor the node that asked has the image.
+    Missing,
+    Other,
 }
 
 impl From<String> for Unresolved {
     fn from(reason: String) -> Self {
-        Self { reason, is_outage: false }
+        Self { reason, cause: Cause::Other }
     }
 }
 
@@ -111,9 +119,16 @@ pub async fn source(context: &Context, asked: Asked<'_>) -> Result<(ImageSource,
                 let is_shown = found.confirmed || distribution::public_twin(&state, image).is_some();
                 digest = (!is_pinned || is_shown && same.is_none()).then_some(found.digest);
             }
+            Err(failure) if failure.cause == Cause::Missing => {
+                if known.is_none() {
+                    warnings.push(format!(
+                        "its registry has no image {image}; tasks start only on a node that has it already"
+                    ));
+                }
+            }
             Err(failure) if !is_pinned => {
-                if let Some(twin) =
-                    distribution::public_twin(&state, image).filter(|_| failure.is_outage && same.is_none())
+                if let Some(twin) = distribution::public_twin(&state, image)
+                    .filter(|_| failure.cause == Cause::Outage && same.is_none())
                 {
                     wanted.container.architectures.clone_from(&twin.container.architectures);
                     digest.clone_from(&twin.digest);
@@ -191,11 +206,15 @@ pub async fn resolve(
         return Ok(Some(v1::ResolveImageResponse { digest: digest.to_owned(), confirmed: true, ..found }));
     }
     let reason = format!("its registry did not answer within {} s", TIMEOUT.as_secs());
-    let answer = answer.map_err(|_| Unresolved { reason, is_outage: true })??;
+    let answer = answer.map_err(|_| Unresolved { reason, cause: Cause::Outage })??;
     match answer.digest.as_str() {
-        // Whether an image is missing the tasks will say; and one node has nobody to differ from.
+        "" if answer.not_found && !answer.here => {
+            Err(Unresolved { reason: "its registry does not have the tag".to_owned(), cause: Cause::Missing })
+        }
+        // One node has nobody to differ from.
         "" if answer.reason.is_empty() || answer.here && nodes.len() == 1 => Ok(None),
-        "" => Err(Unresolved { reason: answer.reason, is_outage: answer.unavailable }),
+        "" if answer.unavailable => Err(Unresolved { reason: answer.reason, cause: Cause::Outage }),
+        "" => Err(answer.reason.into()),
         digest if is_digest(digest) => Ok(Some(answer)),
         _ => Err("a node returned an invalid digest".to_owned().into()),
     }

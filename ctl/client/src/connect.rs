@@ -144,6 +144,11 @@ fn unreachable(context: &Context, why: &str) -> CommandError {
     let error = CommandError::new(Kind::Unavailable, format!("cannot reach a controller ({why})"));
     let on_manager = "on a manager the agent runs it:  systemctl status roadstead-agent; with autolock it waits for:  ctl cluster unlock";
 
+    if why.to_ascii_lowercase().contains("unknownissuer") {
+        return error
+            .hint("a controller answers, but it is not of this context's cluster; was the cluster made anew?")
+            .hint("then remove the context with `ctl context rm`, and get a new one:  ctl context connect USER@HOST");
+    }
     if !context.controllers.iter().all(is_here) {
         return error
             .hint("is it running?  on its host:  systemctl status roadstead-controller")

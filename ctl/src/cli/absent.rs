@@ -163,7 +163,7 @@ mod tests {
     fn a_refused_command_is_named_whatever_follows_it() {
         for (line, name) in [
             ("buildx build .", "buildx"),
-            ("compose -f a.yaml up -d", "compose"),
+            ("compose -f a.yaml stop web", "compose stop"),
             ("manifest --help", "manifest"),
             ("--context c trust sign web", "trust sign"),
             ("volume --node n1 update --availability pause v", "volume update"),

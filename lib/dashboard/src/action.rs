@@ -9,6 +9,7 @@ mod cluster;
 mod host;
 mod secret;
 mod service;
+mod variables;
 mod volume;
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
@@ -74,6 +75,13 @@ actions! {
     UNSILENCE: "unsilence", "End silence", Cluster, Operator, alert::unsilence;
     TEST_RECEIVER: "test-receiver", "Test", Cluster, Operator, alert::test_receiver;
     SET_SECRET: "secret", "Set value", Cluster, Operator, secret::set;
+    ADD_VARIABLE: "add-variable", "Add variable", Cluster, Operator, variables::add;
+    GENERATE_VARIABLE: "generate-variable", "Generate password", Cluster, Operator, variables::generate;
+    CHANGE_VARIABLE: "change-variable", "Change", Cluster, Operator, variables::change;
+    REMOVE_VARIABLE: "remove-variable", "Remove", Cluster, Operator, variables::remove;
+    UNDO_VARIABLES: "undo-variables", "Undo", Cluster, Operator, variables::restore;
+    RESTORE_VARIABLES: "restore-variables", "Return to", Cluster, Operator, variables::restore;
+    DEPLOY_VARIABLES: "deploy-variables", "Deploy", Cluster, Operator, variables::deploy;
     BACK_UP: "backup", "Create backup", Cluster, Operator, backup::create;
     BACK_UP_STACK: "backup-stack", "Create backup", Cluster, Operator, backup::create;
     BACK_UP_CLUSTER: "backup-cluster", "Create backup", Cluster, Operator, backup::create;
@@ -153,7 +161,22 @@ impl Action {
 
     /// The same with one more parameter.
     pub(crate) fn button_with(&self, view: &View, name: &str, stack: &str, key: &str, value: &str) -> Html {
-        let url = Url::object("plan", self.id).with("name", name).with(key, value);
+        self.button_with_all(view, name, stack, &[(key, value)])
+    }
+
+    /// The same with any parameters.
+    pub(crate) fn button_with_all(
+        &self,
+        view: &View,
+        name: &str,
+        stack: &str,
+        parameters: &[(&str, &str)],
+    ) -> Html {
+        let mut url = Url::object("plan", self.id).with("name", name);
+        for (key, value) in parameters {
+            url = url.with(key, value);
+        }
+
         match self.refusal(view, &url, stack) {
             Some(reason) => ui::disabled(self.label, &reason),
             None => html! { button data-plan=(url) { (self.label) } },
@@ -185,7 +208,7 @@ pub(crate) async fn dialog(view: &View) -> Html {
                 @match &step {
                     Ok(_) => {
                         h3 { "Plan" } p { (plan.summary) } (plan.details)
-                        h3 { "The same with ctl" } (ui::command(&plan.command))
+                        @if !plan.command.is_empty() { h3 { "The same with ctl" } (ui::command(&plan.command)) }
                     }
                     Err(status) => (ui::error(status)),
                 }

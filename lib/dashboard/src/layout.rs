@@ -136,7 +136,7 @@ fn host_sections(view: &View) -> &'static [Section] {
 /// The pieces of a page that are replaced separately; the first is the navigation.
 pub(crate) fn parts(view: &View, page: Page) -> Vec<Html> {
     let current = match view.url.section.as_str() {
-        "runs" => "stacks",
+        "runs" | "variables" => "stacks",
         "tasks" => "services",
         "files" if view.url.get("node").is_empty() => "local-volumes",
         "files" | "trash" => "volumes",

@@ -23,6 +23,7 @@ mod terminal;
 mod trash;
 mod ui;
 mod url;
+mod variables;
 mod view;
 
 pub use format::shell;

@@ -19,6 +19,7 @@ pub(crate) mod services;
 pub(crate) mod stacks;
 pub(crate) mod tasks;
 mod users;
+mod variables;
 mod volumes;
 
 use std::time::Duration;
@@ -61,9 +62,10 @@ pub(crate) async fn render(view: &View) -> Result<Page> {
     let page = match (view.url.section.as_str(), view.url.object.as_str()) {
         ("", _) if view.connection.cluster.is_some() => overview::show(view).boxed(),
         ("" | "containers" | "images" | "builds" | "local-volumes", _) => engine::render(view).boxed(),
-        ("stacks" | "runs", "") => stacks::list(view).boxed(),
+        ("stacks" | "runs" | "variables", "") => stacks::list(view).boxed(),
         ("stacks", name) => stacks::show(view, name).boxed(),
         ("runs", stack) => runs::show(view, stack).boxed(),
+        ("variables", stack) => variables::show(view, stack).boxed(),
         ("services" | "tasks", "") => services::list(view).boxed(),
         ("services", name) => service::show(view, name).boxed(),
         ("tasks", id) => tasks::show(view, id).boxed(),

@@ -29,6 +29,7 @@ pub mod status;
 pub mod time;
 mod usage;
 pub mod user;
+pub mod variables;
 pub mod volume;
 
 pub use container::{ContainerRow, EventRow, ProcessRow, SizedContainerRow};

@@ -28,7 +28,7 @@ pub struct StackRow {
     age: String,
     user: String,
     addresses: Vec<String>,
-    /// Of the revision that runs.
+    /// The one that is live.
     commit: Option<CommitRow>,
     preview_of: Option<String>,
     expires: Option<String>,
@@ -37,6 +37,10 @@ pub struct StackRow {
 impl From<&Stack> for StackRow {
     fn from(stack: &Stack) -> Self {
         let last = stack.revisions.last().cloned().unwrap_or_default();
+        // Older controllers name no live commit.
+        let of_revision =
+            stack.revisions.iter().find(|it| it.number == current(stack)).and_then(|it| it.commit.as_ref());
+
         Self {
             name: stack.name.clone(),
             services: stack.services.len(),
@@ -44,17 +48,16 @@ impl From<&Stack> for StackRow {
             wanted: stack.services.iter().map(|service| service.wanted).sum(),
             revision: current(stack),
             // Docker's client deploys without revisions.
-            status: if stack.revisions.is_empty() { "deployed" } else { status(last.state()) },
+            status: if stack.revisions.is_empty() || stack.is_redeployed {
+                "deployed"
+            } else {
+                status(last.state())
+            },
             updated: time::rfc3339(last.started_at_ms),
             age: time::age(last.started_at_ms, time::now_ms()),
             user: last.user,
             addresses: addresses(stack),
-            commit: stack
-                .revisions
-                .iter()
-                .find(|it| it.number == current(stack))
-                .and_then(|it| it.commit.as_ref())
-                .map(CommitRow::from),
+            commit: stack.live_commit.as_ref().or(of_revision).map(CommitRow::from),
             preview_of: Some(stack.preview_of.clone()).filter(|of| !of.is_empty()),
             expires: (stack.expires_at_ms != 0).then(|| time::rfc3339(stack.expires_at_ms)),
         }
@@ -63,7 +66,7 @@ impl From<&Stack> for StackRow {
 
 impl Row for StackRow {
     fn headings() -> Vec<&'static str> {
-        vec!["NAME", "SERVICES", "TASKS", "REVISION", "LAST CHANGE", "AGE", "BY", "ADDRESSES"]
+        vec!["NAME", "SERVICES", "TASKS", "REVISION", "LAST CHANGE", "AGE", "BY", "ADDRESSES", "COMMIT"]
     }
     fn cells(&self) -> Vec<String> {
         vec![
@@ -75,6 +78,7 @@ impl Row for StackRow {
             self.age.clone(),
             self.user.clone(),
             self.addresses.join(", "),
+            self.commit.as_ref().map(ToString::to_string).unwrap_or_default(),
         ]
     }
 }

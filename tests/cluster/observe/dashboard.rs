@@ -72,6 +72,11 @@ fn canaries_secrets_silences_and_failed_requests_need_no_command_line() {
 }
 
 #[test]
+fn one_variable_is_changed_and_deployed_and_a_stack_leads_with_its_live_commit() {
+    on_a_cluster("variables.js");
+}
+
+#[test]
 fn a_person_signs_on_restores_a_backup_and_is_thrown_out_with_their_user() {
     on_a_cluster("sign_on.js");
 }

@@ -43,6 +43,7 @@ const WITHOUT_OWNER: [(&str, &str); 6] = [
 /// All that a call could change, as an administrator sees it.
 const SNAPSHOT: &str = "ctl service inspect marked_db; ctl service ls -q; ctl secret inspect marked_keys; ctl config inspect marked_app
     ctl secret ls -q; ctl config ls -q; ctl network ls -f scope=swarm; ctl user ls; ctl issuer ls; ctl trust ls; ctl node ls -q
+    ctl env history -p marked -o json; ctl env history -p marked --previews -o json
     ctl stack revisions marked -o json; ctl volume trash -o json; ctl volume snapshots marked_data -o json
     ctl alert ls -o json | jq .silences; ctl registry tags marked/db -o json; ctl registry token ls -o json
     on n0 ps -aq; on n0 images -q; on n0 volume ls -q; on n0 diff $(on n0 ps -q); on n0 exec $(on n0 ps -q) ls -l /data";

@@ -35,6 +35,8 @@ pub(crate) struct Stacks {
 struct Deploy {
     before: Specs,
     asked: Specs,
+    /// The IDs of the values of its variables: before, and as asked.
+    variables: (u64, u64),
     /// Services whose earlier update has rolled itself back before this deploy reached them.
     rolled_back: Specs,
 }
@@ -69,7 +71,12 @@ impl Stacks {
                 StackStep::Begin { revision, .. } => {
                     let asked = by_name(revision.content.services.iter().map(|service| &service.spec));
                     self.ended.remove(name);
-                    let deploy = Deploy { before: live(before, name), asked, rolled_back: Specs::new() };
+                    let variables = (
+                        running_variables(before, name),
+                        revision.variables.as_ref().map_or(0, |it| it.values_id),
+                    );
+                    let deploy =
+                        Deploy { before: live(before, name), asked, variables, rolled_back: Specs::new() };
                     self.deploys.insert(name.clone(), deploy);
                     Ok(())
                 }
@@ -77,10 +84,21 @@ impl Stacks {
                 StackStep::Fail { .. } => self.left_running(before, after, name),
                 StackStep::Advance { applied, .. } => {
                     self.updating.retain(|service, _| !applied.contains(service));
+                    runs_no_old_migration(before, after, name)
+                }
+                StackStep::Redeploy { .. } if live(before, name) != live(after, name) => Err(Broken::new(
+                    ENDS,
+                    format!("a deploy of {name} that changes nothing has changed a service"),
+                )),
+                StackStep::Redeploy { .. } => {
+                    self.count("deploys that changed nothing");
                     Ok(())
                 }
-                StackStep::Undo { .. } | StackStep::Redeploy { .. } => Ok(()),
+                StackStep::Undo { .. } => Ok(()),
             },
+            Command::ChangeVariables(_) if !before.services().eq(after.services()) => {
+                Err(Broken::new(ENDS, "a variable has reached a service without a deploy".to_owned()))
+            }
             _ => Ok(()),
         }
     }
@@ -127,6 +145,19 @@ impl Stacks {
             Some(_) => ("deploys that could not be undone", deploy.before),
         };
         self.count(outcome);
+
+        let variables = match last.map(|last| last.state) {
+            Some(StackState::Deployed) => Some(deploy.variables.1),
+            Some(StackState::RolledBack) => Some(deploy.variables.0),
+            _ => None,
+        };
+        if variables.is_some_and(|id| id != running_variables(state, name)) {
+            return Err(Broken::new(
+                ENDS,
+                format!("{name} is said to run with other variables than it does ({outcome})"),
+            ));
+        }
+
         let live = live(state, name);
         // The user is told of a service that failed in its earlier form too.
         let problems = last.and_then(|last| last.message.split_once("rolling back failed too"));
@@ -137,9 +168,16 @@ impl Stacks {
         let has_rolled_back = |service: &str| {
             is_undone && deploy.rolled_back.get(service).is_some_and(|spec| live.get(service) == Some(spec))
         };
-        if let Some(what) =
-            difference(&live, &expected, |service| is_reported(service) || has_rolled_back(service))
-        {
+        let is_dropped_step = |service: &str| {
+            is_undone && !live.contains_key(service) && expected.get(service).is_some_and(is_pre_start)
+        };
+        if !is_undone && live.values().any(is_pre_start) {
+            self.count("deploys with a migration");
+        }
+
+        let may_differ =
+            |service: &str| is_reported(service) || has_rolled_back(service) || is_dropped_step(service);
+        if let Some(what) = difference(&live, &expected, may_differ) {
             return Err(Broken::new(ENDS, format!("{what} ({outcome})")));
         }
         self.ended.insert(name.to_owned(), live);
@@ -167,6 +205,30 @@ impl Stacks {
     /// Something that is judged has happened once more.
     pub(crate) fn count(&mut self, what: &'static str) {
         *self.counts.entry(what).or_default() += 1;
+    }
+}
+
+fn is_pre_start(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(container_spec::task::PRE_START_LABEL)
+}
+
+fn running_variables(state: &State, stack: &str) -> u64 {
+    let current = state.stack(stack).and_then(|stack| stack.current());
+
+    current.and_then(|current| current.variables.as_ref()).map_or(0, |deployed| deployed.values_id)
+}
+
+/// An undo must not run a `pre_start` step, whose migration may not understand what the newer one has done.
+fn runs_no_old_migration(before: &State, after: &State, stack: &str) -> Result<(), Broken> {
+    let last = after.stack(stack).and_then(|stack| stack.revisions.last());
+    if last.is_none_or(|last| last.state != StackState::RollingBack) {
+        return Ok(());
+    }
+
+    let had = live(before, stack);
+    match live(after, stack).values().find(|spec| is_pre_start(spec) && had.get(&spec.name) != Some(spec)) {
+        Some(step) => Err(Broken::new(ENDS, format!("an undo runs {}", step.name))),
+        None => Ok(()),
     }
 }
 

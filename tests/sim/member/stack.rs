@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use controller_core::object::variables::{Change, Deployed, Owner, Step, Version};
 use controller_core::rollout::step::{self, Deployer};
-use controller_core::rollout::{self, handover};
+use controller_core::rollout::{self, first_start, handover};
 use controller_core::volume::survey::{self, Answers, Found};
 use controller_core::{
-    Command, Ids, Login, Quota, Refusal, Service, ServiceId, StackContent, StackRevision, StackService,
-    StackState, StackStep, State, Timestamp, User, UserRole, try_apply,
+    Command, Ids, Login, Quota, Refusal, Sealed, Service, ServiceId, StackContent, StackRevision,
+    StackService, StackState, StackStep, State, Timestamp, User, UserRole, try_apply, variables,
 };
 
 use super::{Coming, Purpose};
@@ -144,18 +145,33 @@ fn plan(
         |step, commands| Command::ChangeStack { name: name.to_owned(), version, step, commands, at };
     let mut revision = StackRevision { started_at: at, ..StackRevision::default() };
     match change {
-        StackChange::Cancel if last == Some(StackState::Deploying) => {
+        StackChange::Replace
+            if last == Some(StackState::Deploying)
+                && stack.is_some_and(|stack| first_start::is_first_deploy(state, stack)) =>
+        {
+            return Ok((command(StackStep::Fail { reason: "replaced".to_owned() }, Vec::new()), None));
+        }
+        StackChange::Cancel | StackChange::Replace if last == Some(StackState::Deploying) => {
             return Ok((command(StackStep::Undo { reason: "cancelled".to_owned() }, Vec::new()), None));
         }
-        StackChange::Cancel => return Err("no deploy is in progress".to_owned()),
+        StackChange::Cancel | StackChange::Replace => return Err("no deploy is in progress".to_owned()),
+        StackChange::SetVariable => return Ok((next_variables(state, name, at), None)),
         StackChange::Remove if stack.is_none() => return Err("there is no such stack".to_owned()),
         StackChange::Remove => revision.state = StackState::Removing,
         _ if stack.is_some_and(|stack| stack.rollout.is_some()) => return Err("it is busy".to_owned()),
-        StackChange::Deploy(content) => revision.content = content.into(),
+        StackChange::Redeploy => {
+            let step = StackStep::Redeploy { commit: None, variables: newest_variables(state, name) };
+            return Ok((command(step, Vec::new()), None));
+        }
+        StackChange::Deploy(content) => {
+            revision.content = content.into();
+            revision.variables = newest_variables(state, name);
+        }
         StackChange::RollBack => {
             let earlier = stack.and_then(|stack| stack.rollback_target(None)).ok_or("no earlier revision")?;
             revision.restores = Some(earlier.number);
             revision.content = Arc::clone(&earlier.content);
+            revision.variables.clone_from(&earlier.variables);
         }
     }
     let content = &revision.content;
@@ -176,6 +192,29 @@ fn plan(
         command = Command::By { user: user.id.to_string(), command: Box::new(command), at };
     }
     Ok((command, locate))
+}
+
+/// The core never reads the values.
+fn next_variables(state: &State, stack: &str, at: Timestamp) -> Command {
+    let owner = Owner::stack(stack);
+    let last = variables::newest(state, &owner).map_or(0, |version| version.number);
+
+    let version = Version {
+        number: last + 1,
+        user: stack.to_owned(),
+        created_at: at,
+        changes: vec!["~MODE".to_owned()],
+        values: Sealed(last.to_string().into()),
+        values_id: last + 1,
+        undo_to: last,
+    };
+    Command::ChangeVariables(Box::new(Change { owner, step: Step::Add(version) }))
+}
+
+fn newest_variables(state: &State, stack: &str) -> Option<Deployed> {
+    let version = variables::newest(state, &Owner::stack(stack))?;
+
+    Some(Deployed { values_id: version.values_id, details: version.values.clone() })
 }
 
 /// Deploys on a copy of the state, and returns the services that change.

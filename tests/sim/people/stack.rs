@@ -1,13 +1,14 @@
-//! What people do with stacks: they edit a Compose file and deploy it, cancel, roll back and remove.
+//! What people do with stacks: they edit a Compose file or a variable and deploy that, cancel, roll back and remove.
 //!
 //! A stack has up to one service of each role. A service keeps its role when it is renamed, which is how the judges
 //! recognise its predecessors.
 
 use std::collections::BTreeMap;
 
+use container_spec::task::PRE_START_LABEL;
 use controller_core::{
-    Dependency, FailureAction, Order, PublishedPort, STACK_LABEL, ServiceSpec, StackContent, StackService,
-    StackState, State, UpdatePolicy,
+    Dependency, FailureAction, Mode, Order, PublishedPort, RestartCondition, STACK_LABEL, ServiceSpec,
+    StackContent, StackService, StackState, State, UpdatePolicy,
 };
 use serde_json::json;
 
@@ -44,8 +45,13 @@ const CLUSTER_VOLUMES: [(&str, &str); 5] = [
 #[derive(Clone, Debug)]
 pub(crate) enum StackChange {
     Deploy(Box<StackContent>),
+    /// A deploy that finds the stack as wanted.
+    Redeploy,
+    SetVariable,
     RollBack,
     Cancel,
+    /// Stops a deploy to make way for the next one.
+    Replace,
     Remove,
 }
 
@@ -71,17 +77,25 @@ pub(super) fn wish(rng: &mut Rng, state: &State, moves_data: bool) -> Call {
     let in_progress = stack.filter(|stack| stack.rollout.is_some()).and_then(|stack| stack.revisions.last());
     let change = match (in_progress, rng.between(0, 99)) {
         (Some(_), 0) => StackChange::Remove,
-        (Some(revision), 1..=4) if revision.state == StackState::Deploying => StackChange::Cancel,
+        (Some(revision), 1..=3) if revision.state == StackState::Deploying => StackChange::Cancel,
+        (Some(revision), 4..=5) if revision.state == StackState::Deploying => StackChange::Replace,
+        (Some(_), 6..=7) | (None, 21..=25) => StackChange::SetVariable,
         (Some(_), _) => return Call::Look,
         (None, 0..=6) if stack.is_some() => StackChange::Remove,
         (None, 7..=20) if stack.is_some_and(|stack| stack.rollback_target(None).is_some()) => {
             StackChange::RollBack
         }
+        (None, 26..=30) if stack.is_some_and(|stack| stack.current().is_some()) => StackChange::Redeploy,
         (None, _) => {
             let current = stack.and_then(|stack| stack.current());
             let services = current.map(|current| current.content.services.clone()).unwrap_or_default();
             let mut file = File { stack: name, first_port, moves_data, services };
+
+            let had_pre_start = file.take_pre_start();
             file.edit(rng);
+            if name != COLOCATED && had_pre_start != rng.percent(20) {
+                file.add_pre_start(rng);
+            }
             if name == COLOCATED {
                 file.colocate();
             }
@@ -124,6 +138,33 @@ impl File {
                 _ => self.add_service(rng),
             }
         }
+    }
+
+    /// Removes the job of a `pre_start` step, and answers whether there was one.
+    fn take_pre_start(&mut self) -> bool {
+        let step = self.services.iter().position(StackService::is_pre_start);
+
+        step.inspect(|index| self.remove_service(*index)).is_some()
+    }
+
+    /// Has the last service wait for a migration, which changes with its image.
+    fn add_pre_start(&mut self, rng: &mut Rng) {
+        let Some(mut service) = self.services.pop() else { return };
+
+        let mut spec = new_service(rng, self.stack, "migration");
+        spec.mode = Mode::ReplicatedJob;
+        spec.replicas = 1;
+        spec.restart.condition = RestartCondition::Never;
+        spec.labels.insert(PRE_START_LABEL.to_owned(), service.spec.name.clone());
+        spec.container.image = if rng.percent(85) { "ends" } else { "crashes" }.to_owned();
+        spec.container.env = vec![format!("FOR={}", service.spec.container.image)];
+
+        service.depends_on.push(Dependency {
+            service: spec.name.clone(),
+            started_is_enough: false,
+            restart: false,
+        });
+        self.services.extend([StackService { spec, ..StackService::default() }, service]);
     }
 
     /// Puts all services into one group. One that waits for another to start joins its PID namespace.

@@ -33,11 +33,11 @@ impl Kinship {
 /// Another controller that has nodes of this cluster, and is not of an earlier copy of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherCopy {
-    /// Its `host:port`, as one of the nodes says.
+    /// The `host:port` of the other cluster's controller, as a node that is connected to it reports.
     pub address: String,
-    /// That of the controller which has noticed it.
+    /// The `host:port` of the controller in this cluster that noticed the other one.
     pub own_address: String,
-    /// It was restored from the backups later than this cluster.
+    /// The other cluster was restored from the backups later than this one.
     pub is_later: bool,
     /// The nodes that are connected to it.
     pub nodes: BTreeSet<NodeId>,

@@ -26,7 +26,7 @@ pub struct Args {
     /// Name for the context (default: the host's)
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Name for the administrator that is created for you (default: your login name on this machine)
+    /// Name for the administrator that is created for you (default: your login name on this machine; for root, laptop)
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// Days until the certificate expires, at most 365; `ctl user renew` extends it
@@ -69,7 +69,8 @@ async fn use_existing(name: &str, context: &Context) -> Result<(), CommandError>
             Kind::Conflict,
             format!("a context named {name} exists, and does not work: {error}"),
         )
-        .hint("to make another one beside it, add  --name NAME"));
+        .hint("to make another one beside it, add  --name NAME")
+        .hint(format!("if its cluster is gone, run this again after  ctl context rm {name}")));
     }
 
     make_current(name, context.clone())?;

@@ -1,6 +1,7 @@
 //! Prints variables, their history, and the result of a change.
 
 use container_spec::variables::{looks_secret, title};
+pub(super) use ctl_client::view::variables::in_words;
 use proto::v1::stack_variables::Deploy;
 use proto::v1::{StackVariables, Variable, VariablesVersion};
 use serde::Serialize;
@@ -64,7 +65,7 @@ impl Row for VersionRow {
 
     fn cells(&self) -> Vec<String> {
         let deployed = if self.deployed { "yes" } else { "" };
-        let changes = compose::short_list(&self.changes);
+        let changes = in_words(&self.changes);
         vec![self.version.to_string(), deployed.to_owned(), self.age.clone(), self.user.clone(), changes]
     }
 }
@@ -150,16 +151,4 @@ pub(super) fn result(set: &Set, stack: &StackVariables, what: &str) {
         &format!("variables of {set}, version {}: {what}", stack.version),
         &value,
     );
-}
-
-/// `+A`, `~B` and `-C` in words.
-pub(super) fn in_words(changes: &[String]) -> String {
-    let mut parts = Vec::new();
-    for (mark, verb) in [('+', "added"), ('~', "changed"), ('-', "removed")] {
-        let names: Vec<&str> = changes.iter().filter_map(|change| change.strip_prefix(mark)).collect();
-        if !names.is_empty() {
-            parts.push(format!("{verb} {}", compose::short_list(names)));
-        }
-    }
-    parts.join("; ")
 }

@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use container_spec::image::familiar;
+use proto::v1::ListImagesRequest;
 
 use crate::cmd::container::{self, Command};
 use crate::cmd::folder::{self, Meaning};
@@ -70,6 +71,9 @@ async fn run(global: &Global, command: Command, name: &str) -> Result<Option<Exi
     let Some(service) = folder::service_here(global, name).await else {
         return container::run(global, command).await.map(Some);
     };
+    if could_only_be_id(global, name).await? {
+        return Ok(None);
+    }
     output::note(&format!(
         "note: on a host, an image called {name} comes first; for the service alone, write  ctl compose run {name}"
     ));
@@ -85,6 +89,18 @@ async fn run(global: &Global, command: Command, name: &str) -> Result<Option<Exi
         Err(error) if error.reason == Some(Reason::ImageNotPresent) && !has_that_image => Ok(None),
         outcome => outcome.map(Some),
     }
+}
+
+/// Whether the host would take a name such as `db` for the beginning of an image's ID, which it is only by chance.
+async fn could_only_be_id(global: &Global, name: &str) -> Result<bool, CommandError> {
+    if !name.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(false);
+    }
+
+    let images =
+        crate::cmd::agent(global).await?.list_images(ListImagesRequest::default()).await?.into_inner().images;
+    let latest = format!("{name}:latest");
+    Ok(!images.iter().flat_map(|image| &image.names).any(|known| familiar(known) == latest))
 }
 
 async fn are_services(global: &Global, names: &[String]) -> Result<bool, CommandError> {

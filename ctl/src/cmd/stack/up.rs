@@ -75,7 +75,7 @@ impl List for OfUp {
             "services that have not changed are never replaced; name those that are to be deployed",
         ),
         switch("no-start", "a deploy starts its services; to see what it would do, use  ctl stack plan"),
-        switch("renew-anon-volumes", "anonymous volumes stay with their service").short('V'),
+        switch("renew-anon-volumes", "anonymous volumes stay with their service"),
         valued("timeout", "set stop_grace_period in the Compose file").short('t'),
         valued(
             "wait-timeout",

@@ -8,6 +8,7 @@ use tonic::Status;
 use super::{Plan, Step};
 use crate::Result;
 use crate::objects::{spec, stack_in};
+use crate::url::Url;
 use crate::view::{View, if_allowed};
 
 pub(super) async fn set(view: &View, plan: &mut Plan) -> Result<Step> {
@@ -29,7 +30,14 @@ pub(super) async fn set(view: &View, plan: &mut Plan) -> Result<Step> {
     plan.basis = format!("{}-{newest}", secret.id);
     plan.summary =
         format!("Stores the value as version {}. Routes that name the secret use it at once.", newest + 1);
+    plan.is_destructive = !secret.env_file_of.is_empty();
     plan.details = html! {
+        @for stack in &secret.env_file_of {
+            p.notice.warn {
+                "Stack " (stack) " reads this secret as an env file, and the new value replaces all of its lines. "
+                "To change one variable, use " a href=(Url::object("variables", stack)) { "the stack's variables" } "."
+            }
+        }
         @for spec in services.iter().map(spec) {
             @match spec.container.iter().flat_map(|it| &it.files).filter(is_this).map(|file| file.version).min() {
                 Some(0) => p { "Service " strong { (spec.name) } " gets it in a rolling update." },

@@ -2,8 +2,9 @@
 
 use maud::{Html, html};
 use proto::v1::update_status::State;
-use proto::v1::{Finding, Service, Severity};
+use proto::v1::{Finding, ListStacksRequest, Service, Severity, Stack};
 
+use super::logs;
 use crate::action::{self, Action};
 use crate::format;
 use crate::objects::spec;
@@ -13,16 +14,34 @@ use crate::view::View;
 
 const MAX_OF_OBJECT: usize = 10;
 
-/// The services that findings name.
+/// The services and stacks that findings name.
 #[derive(Default)]
 pub(super) struct Objects {
     services: Vec<Service>,
+    stacks: Vec<Stack>,
 }
 
 impl Objects {
     /// If a call fails, findings are still shown, with fewer buttons.
     pub(super) async fn load(view: &View) -> Self {
-        Self { services: view.services().await.unwrap_or_default() }
+        let mut stacks = Vec::new();
+        if view.findings().iter().any(is_failed_stack)
+            && let Ok(listed) = view.stacks().list_stacks(ListStacksRequest {}).await
+        {
+            stacks = listed.into_inner().stacks;
+        }
+
+        Self { services: view.services().await.unwrap_or_default(), stacks }
+    }
+
+    /// The log that explains a finding. For a failed deploy, that is the log of its revision.
+    fn logs(&self, finding: &Finding) -> Url {
+        let stack = self.stacks.iter().find(|stack| is_failed_stack(finding) && stack.name == finding.object);
+
+        match stack.and_then(|stack| stack.revisions.last()) {
+            Some(failed) => logs::of_revision(&finding.object, failed.number),
+            None => Url::section("logs").with("of", format!("{}={}", finding.object_type, finding.object)),
+        }
     }
 
     fn service(&self, name: &str) -> Option<&Service> {
@@ -57,12 +76,16 @@ impl Objects {
     }
 }
 
+fn is_failed_stack(finding: &Finding) -> bool {
+    finding.check == "deploy-failed" && finding.object_type == "stack"
+}
+
 /// Where to look next, if not at the object's own page.
-fn evidence(finding: &Finding) -> Html {
-    let owner = format!("{}={}", finding.object_type, finding.object);
+fn evidence(objects: &Objects, finding: &Finding) -> Html {
     html! {
         @match &*finding.check {
-            "crash-loop" | "job-failed" | "deploy-failed" => a.button href=(Url::section("logs").with("of", owner)) { "Logs" },
+            "crash-loop" | "job-failed" | "deploy-failed" => a.button href=(objects.logs(finding)) { "Logs" },
+            "variables" => a.button href=(Url::object("variables", &finding.object)) { "Variables" },
             "no-backup" => a.button href="/backups" { "Backups" },
             _ => {},
         }
@@ -92,7 +115,7 @@ pub(super) fn list(view: &View, objects: &Objects, findings: &[Finding]) -> Html
                     }
                     span.actions {
                         @for action in remedies { (action.button(view, name, stack)) }
-                        (evidence(it))
+                        (evidence(objects, it))
                         @if it.severity() > Severity::Info && !it.is_silenced {
                             (action::SILENCE.button_with(view, &it.object, stack, "check", &it.check))
                         }

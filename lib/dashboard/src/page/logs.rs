@@ -10,6 +10,7 @@ use crate::log::{MAX_LINES, Query};
 use crate::objects::{spec, stack};
 use crate::ui::range::{self, Range};
 use crate::ui::{self, list};
+use crate::url::Url;
 use crate::view::{View, has_service};
 use crate::{Result, format};
 
@@ -49,6 +50,11 @@ fn output(command: &str) -> Html {
     }
 }
 
+/// The page with the lines of the tasks that one revision of a stack has started.
+pub(super) fn of_revision(stack: &str, revision: u64) -> Url {
+    Url::section("logs").with("of", format!("stack={stack}")).with("revision", revision)
+}
+
 pub(super) fn panel(view: &View) -> Html {
     ui::panel("Log", controls(view), Ok(output("")))
 }
@@ -83,12 +89,17 @@ pub(super) async fn show(view: &View) -> Result<Page> {
     let tasks: u32 =
         all.iter().filter(|it| stack(it) == name || spec(it).name == name).map(|it| it.running).sum();
     query.request.tail = Some((MAX_TOTAL_LINES / tasks.max(1)).clamp(MIN_LINES, MAX_LINES));
+    query.request.revision = view.url.number("revision").unwrap_or(0);
     match kind {
         "stack" => query.request.stack = name.to_owned(),
         _ => query.request.service = name.to_owned(),
     }
     let controls = html! { (list::select("of", "Stack or service", &options)) (controls(view)) };
-    let content = html! { .panel.tall { (output(&command(view, kind, name))) } };
+    let content = html! {
+    @if query.request.revision != 0 {
+        p.notice { "Only the tasks of revision " (query.request.revision) ". " a href=(view.url.with("revision", "")) { "Show all" } }
+    }
+    .panel.tall { (output(&command(view, kind, name))) } };
     Ok(Page { log: Some(query), ..Page::new("Logs", controls, vec![content]) })
 }
 
@@ -96,7 +107,12 @@ fn command(view: &View, kind: &str, name: &str) -> String {
     let time = |key| view.url.number(key).map(format::timestamp);
     let since = time("since").unwrap_or_else(|| view.url.get("range").to_owned());
     let until = time("until").unwrap_or_default();
-    let flags = [["--since", &since], ["--until", &until], ["--grep", view.url.get("grep")]];
+    let flags = [
+        ["--since", &since],
+        ["--until", &until],
+        ["--grep", view.url.get("grep")],
+        ["--revision", view.url.get("revision")],
+    ];
     let flags = flags.into_iter().filter(|[_, value]| !value.is_empty()).flatten();
     view.ctl(&Vec::from_iter([kind, "logs"].into_iter().chain(flags).chain([name])))
 }

@@ -27,7 +27,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
             td { (secret.name) }
             td.num { (newest.number) }
             td.wide.muted { (ui::ago(newest.created_at_ms)) }
-            td.wide { (ui::link("stacks", stack)) }
+            td.wide { @if stack.is_empty() { (ui::links("stacks", &secret.stacks)) } @else { (ui::link("stacks", stack)) } }
             td.wide { (ui::links("services", &secret.services)) }
             td.actions { (action::SET_SECRET.button(view, &secret.name, stack)) }
         }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use container_spec::variables::looks_secret;
 use maud::{Html, html};
 use proto::v1::service_spec::Mode;
 use proto::v1::{self, Service, Task, TaskState, UsageKind};
@@ -182,6 +183,14 @@ pub(super) fn mounts(mounts: &[v1::Mount], volume_url: impl Fn(&str) -> Url) -> 
     }
 }
 
+/// `NAME=value`, with a value only if it does not look like a secret. A user who may not read values gets none from the controllers.
+fn unless_secret(variable: &str) -> String {
+    match variable.split_once('=') {
+        Some((name, value)) if looks_secret(name, value) => ui::masked(variable),
+        _ => variable.to_owned(),
+    }
+}
+
 fn settings(spec: &v1::ServiceSpec) -> Html {
     let container = spec.container.clone().unwrap_or_default();
     html! {
@@ -195,7 +204,7 @@ fn settings(spec: &v1::ServiceSpec) -> Html {
             (fact("Routes", ui::links("routes", &Vec::from_iter(spec.routes.iter().map(routes::name)))))
             (fact("Mounts", mounts(spec.options.as_ref().map_or(&[], |it| &it.mounts), |name| Url::object("volumes", name))))
             (fact("Secrets, configs", ui::lines(container.files.into_iter().map(|file| file.source))))
-            (fact("Environment", ui::lines(container.env.iter().map(|variable| ui::masked(variable)))))
+            (fact("Environment", ui::lines(container.env.iter().map(|variable| unless_secret(variable)))))
             (fact("Labels", ui::labels(&spec.labels)))
         }
     }

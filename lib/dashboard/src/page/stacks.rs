@@ -7,12 +7,14 @@ use proto::v1::stack_revision::State;
 use proto::v1::{self, Stack, StackRevision, UsageKind};
 use tonic::Status;
 
-use super::{Page, events, findings, runs, services};
+use super::{Page, events, findings, logs, runs, services};
+use crate::access::{self, Role};
 use crate::objects::{self, differences, spec};
 use crate::ui::list::{self, Listing};
 use crate::ui::usage::{CPU, Graphs, MEMORY, REQUESTS};
-use crate::ui::{self, Badge, Tone};
+use crate::ui::{self, Badge, Tone, fact};
 use crate::url::Url;
+use crate::variables::Owner;
 use crate::view::View;
 use crate::{Result, action, format};
 
@@ -42,10 +44,28 @@ fn outcome(revision: &StackRevision) -> Badge {
     tone.badge(format::variant(revision.state().as_str_name(), "STATE_"))
 }
 
-/// The worst of its last deploy and its services.
+/// The worst of its services and its last deploy, unless a later one has found nothing to change.
 fn state(view: &View, stack: &Stack) -> Badge {
     let services = stack.services.iter().map(|service| services::state(view, service));
-    services.chain(stack.revisions.last().map(outcome)).max().unwrap_or_else(|| Tone::Idle.badge("empty"))
+    let last = stack.revisions.last().filter(|_| !stack.is_redeployed);
+
+    services.chain(last.map(outcome)).max().unwrap_or_else(|| Tone::Idle.badge("empty"))
+}
+
+fn addresses(stack: &Stack, nodes: &[v1::Node]) -> Html {
+    ui::few(stack.services.iter().flat_map(|service| services::addresses(service, nodes)))
+}
+
+/// What runs, and where it is reached.
+fn summary(stack: &Stack, nodes: &[v1::Node]) -> Html {
+    let live = stack.revisions.iter().rfind(|revision| revision.state() == State::Deployed);
+    let facts = html! {
+        (fact("Live commit", runs::commit(stack.live_commit.as_ref())))
+        (fact("Address", addresses(stack, nodes)))
+        @if let Some(live) = live { (fact("Deployed", html! { (ui::ago(live.started_at_ms)) " by " (live.user) })) }
+    };
+
+    html! { @if !ui::is_blank(&facts) { .panel { dl.summary { (facts) } } } }
 }
 
 pub(super) async fn list(view: &View) -> Result<Page> {
@@ -54,7 +74,7 @@ pub(super) async fn list(view: &View) -> Result<Page> {
     let listing =
         Listing::new(&view.url, stacks?.into_values().collect(), |stack: &Stack| stack.name.clone());
     let headings = html! {
-        th { "Name" } th { "State" } th.num { "Services" } th.num.wide { "CPU" } th.num.wide { "Memory" }
+        th { "Name" } th { "State" } th.wide { "Commit" } th.num.wide { "Services" } th.num.wide { "CPU" } th.num.wide { "Memory" }
         th.widest { "Deployed" } th.wide { "Address" }
     };
     let table = list::table(&headings, &listing.items, |stack| {
@@ -63,18 +83,23 @@ pub(super) async fn list(view: &View) -> Result<Page> {
             figures.clone().filter_map(figure).reduce(|a, b| a + b)
         };
         html! {
-            td { (ui::link("stacks", &stack.name)) @if !stack.preview_of.is_empty() { span.muted { " preview" } } }
+            td {
+                (ui::link("stacks", &stack.name)) @if !stack.preview_of.is_empty() { span.muted { " preview" } }
+                .narrow { (addresses(stack, &nodes)) }
+            }
             td { (state(view, stack)) }
-            td.num { (stack.services.len()) }
+            td.wide { @if let Some(commit) = &stack.live_commit { span.mono title=(commit.subject) { (format!("{:.7}", commit.id)) } } }
+            td.num.wide { (stack.services.len()) }
             td.num.wide { (ui::figure(total(|it| it.cpu_cores), format::percent)) }
             td.num.wide { (ui::figure(total(|it| it.memory_bytes), format::bytes)) }
             td.widest.muted {
                 @if let Some(last) = stack.revisions.last() { (ui::ago(last.started_at_ms)) " by " (last.user) }
             }
-            td.wide { (ui::few(stack.services.iter().flat_map(|service| services::addresses(service, &nodes)))) }
+            td.wide { (addresses(stack, &nodes)) }
         }
     });
-    let empty = ui::empty("No stacks yet. In a directory with a Compose file, run:", &view.ctl(&["deploy"]));
+    let empty =
+        ui::empty("No stacks yet. In a directory with a Compose file, run:", &view.ctl(&["up", "-d"]));
     Ok(Page::new("Stacks", list::filter(&view.url), vec![listing.panel(&table, &empty)]))
 }
 
@@ -87,14 +112,26 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     let names = stack.services.iter().map(|service| spec(service).name.clone()).collect();
     let graphs =
         Graphs { names, metrics: &[CPU, MEMORY, REQUESTS], owner: owner.clone(), ..Graphs::default() };
-    let (volumes, services, graphs, events) = tokio::join!(
+    let (nodes, volumes, services, graphs, events) = tokio::join!(
+        view.nodes(),
         view.volumes(),
         services::listing(view, stack.services.clone()),
         graphs.render(view),
         events::recent(view, &owner)
     );
+
+    let is_preview = !stack.preview_of.is_empty();
+    let variables = Owner {
+        stack: if is_preview { stack.preview_of.clone() } else { name.to_owned() },
+        of_previews: is_preview,
+    };
+    let may_read_variables = view
+        .user
+        .as_ref()
+        .is_none_or(|user| access::refusal(user, Role::Operator, Some(&variables.stack), None).is_none());
     let controls = html! {
         a.button href=(Url::section("logs").with("of", &owner)) { "Logs" }
+        @if may_read_variables { a.button href=(variables.page()) { "Variables" } }
         (action::SILENCE.button_with(view, "", name, "stack", name))
         @if volumes.iter().flatten().any(|volume| volume.owner == name && !volume.repository.is_empty()) {
             a.button href=(Url::section("backups").with("stack", name)) { "Backups" }
@@ -111,6 +148,7 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
                 }
             }
         },
+        summary(&stack, &nodes.unwrap_or_default()),
         ui::panel("Services", list::filter(&view.url), Ok(services)),
         graphs,
         runs::panel(view, &stack).await,
@@ -142,6 +180,9 @@ fn deploys(view: &View, stack: &Stack) -> Html {
                     (runs::commit(revision.commit.as_ref()))
                     @if !revision.message.is_empty() { p.notice.warn { (revision.message) } }
                     (differences(&revision.differences))
+                }
+                @if matches!(revision.state(), State::RolledBack | State::Failed) {
+                    .actions { a.button href=(logs::of_revision(&stack.name, revision.number)) { "Logs" } }
                 }
                 @if targets.contains(&revision.number) {
                     .actions {
