@@ -125,8 +125,18 @@ impl From<FollowedStack> for FollowRow {
         ]);
         secrets.retain(|_, name| !name.is_empty());
 
-        let (files, profiles) = (options.files, options.profiles);
-        Self { name, url, branch, user, previews: has_previews, files, profiles, secrets, last_run, problems }
+        Self {
+            name,
+            url,
+            branch,
+            user,
+            previews: has_previews,
+            files: options.files,
+            profiles: options.profiles,
+            secrets,
+            last_run,
+            problems,
+        }
     }
 }
 

@@ -32,7 +32,7 @@ fn one_variable_changes_and_the_others_stay() {
         assert_has(&app.fails("env set --generate DB_PASSWORD", 4), "unset it first");
 
         // Without a terminal it is saved, shown as a plan, and not deployed.
-        let (db, cache) = (app.task_ids("app_db"), app.task_ids("app_cache"));
+        let others = ["app_db", "app_cache"].map(|service| app.task_ids(service));
         let said = app.said("env set SITE=$new='x'");
         assert!(said.contains("1 service changes") && said.contains("ctl env deploy -p app"), "{said}");
         assert_eq!(app.variable("web", "SITE"), "from the repository");
@@ -41,7 +41,7 @@ fn one_variable_changes_and_the_others_stay() {
         // It needs no files.
         programs::succeed(app.command("env deploy -p app --yes").current_dir("/"));
         assert_eq!([app.variable("web", "SITE"), app.variable("web", "MODE")], ["$new='x'", "plain"]);
-        assert_eq!((app.task_ids("app_db"), app.task_ids("app_cache")), (db, cache));
+        assert_eq!(["app_db", "app_cache"].map(|service| app.task_ids(service)), others);
         assert_has(&app.said("up -d"), "no changes");
 
         assert_eq!(app.typed("env set MODE=typed", &[("Deploy now? [Y/n]", b"\n")]).0, 0);
@@ -110,7 +110,7 @@ fn changes_at_the_same_time_are_all_kept() {
 fn staging_and_previews_do_not_get_the_secrets_of_production() {
     on_nodes(1, |app| {
         app.compose("services:\n  web: {<<: *task, env_file: .env, environment: ['DB=${DB_PASSWORD}']}");
-        app.write(".env", "DB_PASSWORD=of-production\nSIGNING_KEY=also-of-production\n");
+        app.write(".env", "DB_PASSWORD=of-production\nSIGNING_KEY=signs-for-production\n");
         app.write("staging.env", "DB_PASSWORD=of-staging\n");
         app.ctl("up -d");
         app.ctl("env set --yes API_TOKEN=only-for-production");

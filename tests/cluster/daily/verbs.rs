@@ -56,7 +56,8 @@ fn the_verbs_take_the_names_of_the_file_from_a_laptop() {
         let _forward = Daemon(app.command("port-forward web 8000:80").stdout(Stdio::null()).spawn().unwrap());
         wait::until("the port is forwarded", TIMEOUT, || app.laptop.curl("http://127.0.0.1:8000/passwd"));
 
-        let (web, db) = (app.task_ids("app_web"), app.task_ids("app_db"));
+        let web = app.task_ids("app_web");
+        let db = app.task_ids("app_db");
         assert_eq!(app.ctl("restart web"), "app_web\n");
         assert!(
             app.task_ids("app_web").iter().all(|task| !web.contains(task)) && app.task_ids("app_db") == db

@@ -22,7 +22,7 @@ const LOOKS: u32 = 3;
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// Many programs drop their requests at the stop signal, so it waits for the clients. A pool's connections never end, and
 /// the program keeps the other half of the grace period.
-const MAX_CLIENT_WAIT: Duration = container_spec::defaults::STOP_GRACE.checked_div(2).unwrap();
+const MAX_CLIENT_WAIT: Duration = Duration::from_secs(container_spec::defaults::STOP_GRACE.as_secs() / 2);
 
 /// These take signals only by handlers, which their status shows.
 const SHELLS: [&str; 4] = ["sh", "ash", "dash", "bash"];

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::command::{Change, Plan};
 use crate::event::Event;
+use crate::generation::VARIABLES;
 use crate::ids::{NodeId, ServiceId, TaskId};
 use crate::membership::node;
 use crate::object::{Attempts, Desired, Node, NodeStatus, Service, Task, TaskState};
@@ -140,7 +141,12 @@ fn desire(state: &mut State, id: TaskId, desired: Desired, at: Timestamp) -> Opt
         return None;
     }
 
-    let was_serving = task.takes_connections() && state.records(crate::generation::VARIABLES);
+    // Logs from before controllers said their generation are recognised by their agents.
+    let node = task.node.and_then(|id| state.node(&id));
+    let is_recorded =
+        state.records(VARIABLES) && node.is_some_and(|node| node.description.agent_generation >= VARIABLES);
+    let was_serving = is_recorded && task.takes_connections();
+
     let mut task = Task { desired, ..Task::clone(task) };
     if was_serving {
         task.stop_requested_at = Some(at);

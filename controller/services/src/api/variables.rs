@@ -101,7 +101,8 @@ fn next_version(
 ) -> Result<Option<Version>, ApiError> {
     let state = context.store.state();
     if let Some(preview) = state.preview(&owner.stack).filter(|_| state.is_preview(&owner.stack)) {
-        let (stack, of) = (&owner.stack, &preview.of);
+        let stack = &owner.stack;
+        let of = &preview.of;
         return Err(ApiError::Precondition(format!(
             "{stack} is a preview, and has the variables that all previews of {of} share; use  -p {of} --previews"
         )));

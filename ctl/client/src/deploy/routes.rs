@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_port_alone_gets_a_host_below_the_default_domain() {
-        let services = "{web: {image: a, x-route: 3000}, admin: {image: a, x-route: 81}, api: {image: a, x-route: /api=82}}";
+        let services = "{web: {image: a, x-route: 3000},\n admin: {image: a, x-route: 81},\n api: {image: a, x-route: /api=82}}";
         let specs = with_domain("apps.example", services, &[]).unwrap();
 
         assert_eq!(address(&specs, "shop_web"), "shop.apps.example");
@@ -193,7 +193,7 @@ mod tests {
         let deployed = with_domain("apps.example", "{web: {image: a, x-route: 80}}", &[]).unwrap();
         let specs = with_domain(
             "apps.example",
-            "{new: {image: a, x-route: 80}, web: {image: a, x-route: 80}}",
+            "{new: {image: a, x-route: 80},\n web: {image: a, x-route: 80}}",
             &deployed,
         )
         .unwrap();

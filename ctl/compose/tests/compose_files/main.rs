@@ -160,8 +160,8 @@ secrets:
 #[test]
 fn services_keep_their_own_keys_and_oddities_are_warned_about() {
     let project =
-        load("services:\n  web:\n    image: a$TAG\n    command: a && b\n    x-route: {port: 80}").unwrap();
-    assert_eq!(project.to_json()["services"]["web"]["x-route"], json!({"port": 80}));
+        load("services:\n  web:\n    image: a$TAG\n    command: a && b\n    x-mine: {port: 80}").unwrap();
+    assert_eq!(project.to_json()["services"]["web"]["x-mine"], json!({"port": 80}));
     assert_eq!(
         project.warnings(),
         [

@@ -57,7 +57,8 @@ fn overrides_and_previews_change_single_keys() {
 #[test]
 fn a_mistake_is_an_error_that_says_what_to_write() {
     for (route, advice) in [
-        ("{port: 80}", "has no host"),
+        ("{path: /api}", "has no host"),
+        ("{host: '', port: 80}", "its host is empty"),
         ("{host: 'https://a.test'}", "host must be a name"),
         ("{host: a.test, path: api}", "path must start with"),
         ("[{host: a.test, alow_ip: 10.0.0.1}]", "did you mean \"allow_ip\"?"),

@@ -86,7 +86,8 @@ pub(in crate::cmd) async fn finish_with(
     quiet: bool,
     print: impl FnOnce(&Stack),
 ) -> Result<(), CommandError> {
-    let (name, revision) = (rollout.stack.clone(), rollout.revision);
+    let name = rollout.stack.clone();
+    let revision = rollout.revision;
     let deployed = async |report: &mut dyn FnMut(Progress<'_>)| {
         let stack = rollout.deployed(&mut *report).await?;
         let warnings = deploy::until_listening(target, &stack, revision, report).await?;

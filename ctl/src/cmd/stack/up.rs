@@ -99,8 +99,12 @@ impl Args {
             _ => ResolveImage::Changed,
         };
 
-        let (services, scale) = (self.services.clone(), self.scale.clone());
-        Options { services, scale, no_deps: self.no_deps, ..self.source.options(resolve_image) }
+        Options {
+            services: self.services.clone(),
+            scale: self.scale.clone(),
+            no_deps: self.no_deps,
+            ..self.source.options(resolve_image)
+        }
     }
 }
 
