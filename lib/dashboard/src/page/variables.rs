@@ -22,7 +22,7 @@ pub(super) async fn show(view: &View, stack: &str) -> Result<Page> {
 
     let controls = html! {
         a.button href=(Url::object("stacks", stack)) { "Stack" }
-        a.button href=(other.page()) { @if owner.of_previews { "Of the stack" } @else { "Of previews" } }
+        a.button href=(other.page()) { @if owner.of_previews { "The stack's variables" } @else { "Previews' variables" } }
         (button(view, &owner, &action::GENERATE_VARIABLE, &[]))
         (button(view, &owner, &action::ADD_VARIABLE, &[]))
     };
@@ -82,12 +82,14 @@ fn values(view: &View, owner: &Owner, variables: &StackVariables) -> Html {
                 @if !looks_secret(name, value) || view.url.get("show") == key {
                     span.mono { (format::truncate(value, 2000)) }
                 } @else {
-                    "•••••• " a data-in-place href=(view.url.with("show", &key)) { "Show" }
+                    "•••••• " a.button data-in-place href=(view.url.with("show", &key)) { "Show" }
                 }
             }
-            td.actions.stacked {
-                (button(view, owner, &action::CHANGE_VARIABLE, &parameters))
-                (button(view, owner, &action::REMOVE_VARIABLE, &parameters))
+            td.actions {
+                .stacked {
+                    (button(view, owner, &action::CHANGE_VARIABLE, &parameters))
+                    (button(view, owner, &action::REMOVE_VARIABLE, &parameters))
+                }
             }
         }
     });
