@@ -71,12 +71,19 @@ pub fn read(line: &[OsString]) -> Result<(Cli, ArgMatches), clap::Error> {
         Err(error) => error,
     };
 
+    let is_incomplete = error.kind() == ErrorKind::MissingRequiredArgument;
     let starts_with_project = line.get(1).is_some_and(|word| word == "-p" || word == "-f");
     match as_compose(line) {
         Ok(read) if matches!(&read.0.command, Command::Compose(Deferred(args)) if args.has_project()) => {
             Ok(read)
         }
         Err(of_compose) if starts_with_project => Err(of_compose),
+        // Such as `ctl stop` alone.
+        Err(of_compose)
+            if is_incomplete && absent(&of_compose).is_some() && cmd::project::is_project_here() =>
+        {
+            Err(of_compose)
+        }
         _ => Err(error),
     }
 }

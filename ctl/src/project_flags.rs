@@ -38,6 +38,14 @@ impl ProjectFlags {
         all
     }
 
+    /// The options that name the files and the stack, each after a space, for a command that a message advises.
+    pub fn words(&self) -> String {
+        let files =
+            self.files.iter().map(|file| format!(" -f {}", dashboard::shell(&[file.to_string_lossy()])));
+
+        files.chain(self.project_name.iter().map(|name| format!(" -p {name}"))).collect()
+    }
+
     /// What the loader needs, with this process's directory and environment.
     pub fn options(&self) -> Result<compose::Options, CommandError> {
         let working_dir = std::env::current_dir().map_err(|error| {

@@ -9,7 +9,8 @@ mod verbs;
 use std::io::Write as _;
 use std::process::{Output, Stdio};
 
-use itest::{programs, screen};
+use itest::programs::{self, Daemon};
+use itest::screen::{self, Screen};
 
 use crate::app::{App, TASK};
 
@@ -52,6 +53,17 @@ impl App<'_> {
             .env("TERM", "dumb");
 
         screen::converse(&mut command, steps)
+    }
+
+    /// Starts a command, and shows all that it prints as it comes.
+    fn watch(&self, line: &str) -> (Daemon, Screen) {
+        let mut command = self.laptop.host.command("sh");
+        command.args(["-c", &format!("exec {} {line} 2>&1", programs::ours("ctl").display())]);
+        command.current_dir(&self.project).env("ROADSTEAD_CONFIG", self.root().join("config.json"));
+
+        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("sh starts");
+        let screen = Screen::of(&mut child);
+        (Daemon(child), screen)
     }
 
     /// The value of a variable in a service's task, or `unset`.

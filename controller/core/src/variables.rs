@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::event::Event;
 use crate::finding::{Report, warning};
-use crate::object::Stack;
 use crate::object::alert::{Finding, Severity};
 use crate::object::variables::{Change, Owner, Step, Variables, Version};
+use crate::object::{Stack, StackState};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::text;
@@ -97,15 +97,40 @@ pub(crate) fn check(report: &mut Report<'_>) {
         let Some(version) = newest(state, &Owner::stack(name)).filter(|_| is_outdated(state, stack)) else {
             continue;
         };
-        report.add(Finding {
-            severity: Severity::Info,
-            summary: format!(
-                "stack {name} does not run with version {} of its variables yet",
-                version.number
-            ),
-            command: format!("ctl env deploy -p {name}"),
-            since: Some(version.created_at),
-            ..warning("variables", "stack", name)
+        let has_failed = stack.revisions.last().is_some_and(|last| {
+            last.state == StackState::RolledBack && last.started_at >= version.created_at
         });
+
+        let mut summary =
+            format!("stack {name} does not run with version {} of its variables yet", version.number);
+        let mut command = format!("ctl env deploy -p {name}");
+        if has_failed {
+            summary = format!(
+                "a deploy of stack {name} with version {} of its variables was rolled back",
+                version.number
+            );
+            command = format!("ctl env history -p {name}  # `ctl env undo` takes the last change back");
+        }
+        report.add(Finding { summary, command, ..listed(name, version) });
+    }
+
+    // A mistyped name would otherwise keep passwords where nobody looks.
+    for (name, variables) in
+        state.variables.iter().filter(|(key, _)| !key.contains('/') && state.stack(key).is_none())
+    {
+        let Some(version) = variables.versions.last().filter(|version| version.values_id != 0) else {
+            continue;
+        };
+
+        let summary = format!("stack {name} has variables, but is not deployed");
+        report.add(Finding { summary, command: format!("ctl env ls -p {name}"), ..listed(name, version) });
+    }
+}
+
+fn listed(stack: &str, version: &Version) -> Finding {
+    Finding {
+        severity: Severity::Info,
+        since: Some(version.created_at),
+        ..warning("variables", "stack", stack)
     }
 }

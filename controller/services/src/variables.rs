@@ -19,11 +19,14 @@ pub(crate) struct Details {
     /// Only of a revision, and only if its client could tell.
     #[prost(message, optional, tag = "2")]
     pub(crate) uses: Option<v1::VariableUses>,
+    /// Only of a revision.
+    #[prost(string, repeated, tag = "3")]
+    pub(crate) compose_files: Vec<String>,
 }
 
 impl Details {
-    pub(crate) fn new(values: &ByFile, uses: Option<v1::VariableUses>) -> Self {
-        Self { variables: list(values), uses }
+    pub(crate) fn new(values: &ByFile, uses: Option<v1::VariableUses>, compose_files: Vec<String>) -> Self {
+        Self { variables: list(values), uses, compose_files }
     }
 
     pub(crate) fn values(&self) -> ByFile {
@@ -51,7 +54,7 @@ fn revision_purpose(stack: &str) -> String {
 }
 
 pub(crate) fn seal_version(ca: &Ca, owner: &Owner, number: u64, values: &ByFile) -> Result<Sealed, ApiError> {
-    let plain = Details::new(values, None).encode_to_vec();
+    let plain = Details::new(values, None, Vec::new()).encode_to_vec();
     Ok(Sealed(ca.seal(&version_purpose(owner, number), &plain)?.into()))
 }
 

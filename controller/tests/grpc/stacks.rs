@@ -10,15 +10,7 @@ use crate::rig::{Rig, spec};
 const ROUNDS: usize = 100;
 
 fn request(stack: &str, to: To) -> v1::ChangeStackRequest {
-    let change = v1::StackChange {
-        variables_version: None,
-        variable_uses: None,
-        stack: stack.to_owned(),
-        to: Some(to),
-        roll_back_volumes: false,
-        commit: None,
-        preview: None,
-    };
+    let change = v1::StackChange { stack: stack.to_owned(), to: Some(to), ..Default::default() };
     v1::ChangeStackRequest { change: Some(change), version: None }
 }
 

@@ -223,7 +223,7 @@ impl Config {
         }
         self.select(name)?.agent.clone().ok_or_else(|| {
             CommandError::new(Kind::Environment, "the context has no agent socket for this host")
-                .hint("for the containers of a node, add --node NAME; for a project's services, go to its folder")
+                .hint("for the containers of a node, add --node NAME; in a project's folder, ps, logs, exec, run, restart and cp take its services")
                 .hint("or run this on a host with an agent, or name its socket with --agent-socket")
                 .because(Some(Reason::NoAgent))
         })

@@ -1,8 +1,8 @@
 //! Changes stacks in three steps: make a [`Plan`], apply it, and wait for the [`Rollout`]. The caller shows the plan and
 //! asks for confirmation between the first two; nothing in the cluster changes before the second.
 
+mod borrowed;
 mod builder;
-mod commit;
 mod images;
 mod listening;
 mod preview;
@@ -59,6 +59,8 @@ pub struct Options {
     pub no_deps: bool,
     /// Replaces the file's numbers of replicas.
     pub scale: Vec<(String, u32)>,
+    /// Gives a service that was scaled to 0 one replica, also if the file states no number.
+    pub starts_stopped: bool,
 }
 
 /// For which services a registry is asked for the digest of the image's tag.
@@ -104,7 +106,7 @@ pub async fn plan(client: &Client, project: &Project, options: Options) -> Resul
     let stacks = client.target.stacks().await?;
     let commit = async {
         match &options.commit {
-            None if !options.dry_run => commit::of(project.files.directory()).await,
+            None if !options.dry_run => crate::git::commit(project.files.directory()).await,
             given => given.clone(),
         }
     };
@@ -290,7 +292,7 @@ async fn build_and_plan(
 
     let variable_uses = variables::uses(project, &translated);
     selection::apply(project, &mut translated, &deployed, options)?;
-    let borrowed = variables::borrowed_secrets(&client.target, project, &translated, &deployed).await?;
+    let borrowed = borrowed::secrets(&client.target, project, &translated, &deployed).await?;
     let of_mounts = variables::mounted_file_warnings(project, &translated);
 
     let preview_options =
@@ -310,6 +312,15 @@ async fn build_and_plan(
     let warnings =
         [&project.of_cluster.warnings, project.warnings(), &translated.warnings(), &of_files, &of_mounts]
             .concat();
+
+    // The plan says it too, but a build can take minutes.
+    let unset = project.files.unset_variables();
+    if !unset.is_empty()
+        && !options.no_build
+        && project.model.services.values().any(|service| service.build.is_some())
+    {
+        client.warn(&format!("not set, and so empty: {}; is .env missing?", compose::short_list(unset)));
+    }
     let images =
         images::prepare(client, project, &mut translated, &deployed, &hosts, !options.no_build).await?;
     tie_steps_to_images(project, &mut translated);
@@ -329,6 +340,7 @@ async fn build_and_plan(
         preview: request,
         variables_version: project.of_cluster.variables_version,
         variable_uses,
+        compose_files: project.files.files().to_vec(),
         ..change(project.name(), To::Deploy(spec))
     };
     let mut plan = Plan::request(stacks, change).await?;

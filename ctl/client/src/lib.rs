@@ -29,6 +29,7 @@ pub mod error;
 mod event;
 pub mod events;
 pub mod follow;
+mod git;
 pub mod input;
 pub mod platform;
 pub mod project;

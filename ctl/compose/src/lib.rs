@@ -36,7 +36,9 @@ use std::path::{Path, PathBuf};
 pub use error::{Error, Position, short_list};
 pub use extension::json_schema::json_schema;
 pub use extension::reference::keys_reference;
-pub use load::{Identity, has_project, identify, load, name_of_directory, read_env_file, starter_file};
+pub use load::{
+    Identity, has_project, identify, is_default_file, load, name_of_directory, read_env_file, starter_file,
+};
 pub use route::with_default_host;
 pub use session::{FileSecret, Pipes, decode};
 pub use translate::{
@@ -77,6 +79,8 @@ pub struct Options {
 pub struct Project {
     name: String,
     directory: PathBuf,
+    files: Vec<String>,
+    unset: Vec<String>,
     model: node::Node,
     warnings: Vec<String>,
     preview: Option<Preview>,
@@ -130,6 +134,16 @@ impl Project {
     /// The service whose `pre_start` has made the service `name`.
     pub fn step_of(&self, name: &str) -> Option<&str> {
         load::pre_start::step_of(self.model.find(&["services", name])?)
+    }
+
+    /// Its Compose files, relative to its directory.
+    pub fn files(&self) -> &[String] {
+        &self.files
+    }
+
+    /// The variables that it uses without a default, and that have no value.
+    pub fn unset_variables(&self) -> &[String] {
+        &self.unset
     }
 
     /// How it uses variables. Services have the names that they have in the file.

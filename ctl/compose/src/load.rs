@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 pub(crate) use self::complete::files_of_extensions;
-pub use self::identify::{Identity, has_project, identify, name_of_directory, starter_file};
+pub use self::identify::{Identity, has_project, identify, is_default_file, name_of_directory, starter_file};
 
 use crate::error::Error;
 use crate::session::{Session, clean};
@@ -62,13 +62,29 @@ pub fn load(options: &Options) -> Result<Project, Error> {
     if let Some(preview) = &mut preview {
         preview.notes = preview::isolate(&mut model, &name, &session);
     }
-    env_files::read(&mut model, &directory, &variables, &session)?;
+    let whose = match &preview {
+        Some(preview) => format!("-p {} --previews", preview.of),
+        None => format!("-p {name}"),
+    };
+    env_files::read(&mut model, &directory, &variables, &whose, &session)?;
     complete::prune(&mut model);
     check::paths(&model, &session)?;
 
     let uses = session.uses.take().finish();
     let file_secrets = session.file_secrets.take().into_iter().collect();
-    Ok(Project { name, directory, model, preview, uses, file_secrets, warnings: session.into_warnings() })
+    let unset = session.unset.borrow().keys().cloned().collect();
+    let files = files.iter().map(|file| env_files::key_of(file, &directory)).collect();
+    Ok(Project {
+        name,
+        directory,
+        files,
+        unset,
+        model,
+        preview,
+        uses,
+        file_secrets,
+        warnings: session.into_warnings(),
+    })
 }
 
 /// Reads the variables of one env file, as `ctl env import` needs them. `-` is standard input. Also returns warnings.

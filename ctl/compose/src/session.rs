@@ -75,7 +75,7 @@ pub(crate) struct Session {
     spent: Cell<usize>,
     warnings: RefCell<BTreeSet<(Position, String)>>,
     /// The variables that are not set, and where each is first used.
-    unset: RefCell<BTreeMap<String, Position>>,
+    pub(crate) unset: RefCell<BTreeMap<String, Position>>,
 }
 
 impl Session {

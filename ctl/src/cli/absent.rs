@@ -33,7 +33,7 @@ const ABSENT: &[Absent] = &[
     Absent {
         names: &["compose start", "compose stop"],
         reason: "the cluster keeps a service's replicas running, so a service is stopped by their number",
-        instead: "to stop one:  ctl service scale STACK_SERVICE=0;  to start it:  ctl service scale STACK_SERVICE=1",
+        instead: "to stop one:  ctl service scale STACK_SERVICE=0;  to start all:  ctl up -d",
     },
     Absent {
         names: &["manifest"],

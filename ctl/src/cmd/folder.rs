@@ -54,18 +54,18 @@ pub(super) async fn get_stack(global: &Global, name: &str) -> Result<Stack, Comm
 pub(super) async fn stack(global: &Global) -> Result<Stack, CommandError> {
     let name = stack_name(global).await?;
 
-    get_stack(global, &name).await.map_err(|error| if_not_deployed(&name, error))
+    get_stack(global, &name).await.map_err(|error| if_not_deployed(global, &name, error))
 }
 
 /// The same error, or one that says how to deploy the project if the error is that its stack does not exist.
-pub(super) fn if_not_deployed(stack: &str, error: CommandError) -> CommandError {
+pub(super) fn if_not_deployed(global: &Global, stack: &str, error: CommandError) -> CommandError {
     // One about a service has its own hints.
     if error.kind != Kind::NotFound || error.hints.len() > 1 {
         return error;
     }
 
     CommandError::new(Kind::NotFound, format!("stack {stack} is not deployed"))
-        .hint("deploy it:  ctl up -d")
+        .hint(format!("deploy it:  ctl up -d{}", global.project.clone().unwrap_or_default().words()))
         .hint("if it has another name (ctl stack ls), write  ctl -p STACK ...")
 }
 

@@ -10,6 +10,9 @@ use crate::global::Global;
 
 /// The same error, or one with the advice for a node.
 pub(crate) async fn explain(global: &Global, error: CommandError) -> CommandError {
+    if error.is_no_agent() && !Target::from(global).has_cluster() {
+        return error.hint("to use a cluster from this machine instead:  ctl context connect USER@HOST");
+    }
     if error.reason != Some(Reason::NoContext) {
         return error;
     }

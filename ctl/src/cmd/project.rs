@@ -81,13 +81,16 @@ impl Args {
 
     /// Whether they do, or there is a Compose file here.
     pub fn has_project(&self) -> bool {
-        let is_in_environment =
-            ["COMPOSE_FILE", "COMPOSE_PROJECT_NAME"].iter().any(|name| std::env::var_os(name).is_some());
-
-        self.names_project()
-            || is_in_environment
-            || std::env::current_dir().is_ok_and(|here| compose::has_project(&here))
+        self.names_project() || is_project_here()
     }
+}
+
+/// Whether this directory or the environment has a Compose project.
+pub fn is_project_here() -> bool {
+    let is_in_environment =
+        ["COMPOSE_FILE", "COMPOSE_PROJECT_NAME"].iter().any(|name| std::env::var_os(name).is_some());
+
+    is_in_environment || std::env::current_dir().is_ok_and(|here| compose::has_project(&here))
 }
 
 /// Performs the command.
@@ -99,7 +102,10 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
         Command::Up(args) => Box::pin(stack::up::run(global, *args)).await,
         Command::Down(args) => Box::pin(stack::remove::down(global, args)).await,
         Command::Ps(args) => ps::run(global, args).await,
-        Command::Logs { selection, services } => show_logs(global, &selection, &services).await,
+        Command::Logs { mut selection, services } => {
+            selection.is_one_stream = true;
+            show_logs(global, &selection, &services).await
+        }
         Command::Exec(args) => Box::pin(container::run(global, container::Command::Exec(args))).await,
         Command::Run(args) => Box::pin(run::run(global, *args)).await,
         Command::Restart { flags, services, .. } => restart_services(global, &services, &flags).await,
@@ -129,7 +135,7 @@ async fn show_logs(
     let stack = folder::stack_name(global).await?;
     stack::list::logs_of(global, selection, &stack, services)
         .await
-        .map_err(|error| folder::if_not_deployed(&stack, error))
+        .map_err(|error| folder::if_not_deployed(global, &stack, error))
 }
 
 async fn restart_services(

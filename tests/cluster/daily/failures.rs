@@ -1,9 +1,5 @@
 //! A deploy that fails says why at once, and does not stand in the way of its correction.
 
-use std::process::Stdio;
-
-use itest::programs::Daemon;
-use itest::screen::Screen;
 use itest::wait;
 
 use super::assert_has;
@@ -37,16 +33,7 @@ fn a_deploy_that_goes_on_waiting_shows_the_log_and_is_replaced_by_its_correction
     on_nodes(1, |app| {
         // Nothing says that the database does not need the cache, which may still be starting.
         app.compose(&format!("services:{DATABASE}  cache: {{<<: *task}}"));
-        let mut waiting = app.laptop.host.command("sh");
-        let ctl = app.command("up -d");
-        waiting.args(["-c", "exec \"$@\" 2>&1", "sh"]).arg(itest::programs::ours("ctl")).args(["up", "-d"]);
-        waiting
-            .envs(ctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
-            .current_dir(&app.project);
-
-        let mut child = waiting.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
-        let screen = Screen::of(&mut child);
-        let _waiting = Daemon(child);
+        let (_deploy, screen) = app.watch("up -d");
         wait::until("the log is shown", TIMEOUT, || screen.shows("the password is missing", 0));
 
         let cache = app.task_ids("app_cache");
@@ -84,6 +71,25 @@ fn the_error_stands_above_its_folded_frames_and_a_good_deploy_ends_the_finding()
         assert_has(&app.said("up -d"), "no changes");
         assert!(!app.said("stack ls").contains("rolled back"));
         assert!(!app.said("status").contains("rolled back"));
+
+        app.compose("services:\n  web: {<<: *task}\n  other: {<<: *task}");
+        app.ctl("up -d");
+        assert!(!app.said("status").contains("rolled back"));
+    });
+}
+
+#[test]
+fn the_log_of_a_failure_does_not_wait_for_a_slow_rollback() {
+    on_nodes(1, |app| {
+        // The old version is not healthy a second time, until the test says so.
+        let check = "volumes: ['data:/data'], healthcheck: {test: 'rm /data/ready || test -e /tmp/up && touch /tmp/up', start_period: 1h}";
+        app.compose(&format!("services:\n  web: {{<<: *task, {check}, command: [sh, -c, 'mkdir /data/once && touch /data/ready; sleep 9999']}}\nvolumes: {{data: {{}}}}"));
+        app.ctl("up -d");
+
+        app.compose(&format!("services:\n  web: {{<<: *task, {check}, command: [sh, -c, 'echo wrong password; exit 1']}}\nvolumes: {{data: {{}}}}"));
+        let (_deploy, screen) = app.watch("up -d");
+        wait::until("the log is shown", TIMEOUT, || screen.shows("wrong password", 0));
+        assert_has(&app.said("stack ls"), "rolling back");
     });
 }
 

@@ -24,7 +24,7 @@ fn one_variable_changes_and_the_others_stay() {
         assert_has(&app.fails("up -d", 6), "DB_PASSWORD");
 
         app.ctl("env set --generate DB_PASSWORD");
-        assert_has(&app.fails("up -d", 6), "ctl env import --env-file db.env FILE");
+        assert_has(&app.fails("up -d", 6), "ctl env import -p app --env-file db.env FILE");
         app.ctl("env import --env-file db.env secret.env");
         app.ctl("up -d");
         let password = app.ctl("env get DB_PASSWORD").trim().to_owned();
@@ -103,6 +103,49 @@ fn changes_at_the_same_time_are_all_kept() {
         }
 
         assert_eq!(app.ctl("env ls -p shop").lines().count(), 9);
+    });
+}
+
+#[test]
+fn production_s_env_file_reaches_staging_neither_in_a_mount_nor_in_an_image() {
+    on_nodes(1, |app| {
+        let file = |keys: &str| {
+            app.compose(&format!(
+                "services:\n  web: {{<<: *task, environment: ['DB=${{DB_PASSWORD}}'], {keys}}}"
+            ))
+        };
+        app.write(".env", "DB_PASSWORD=of-production\n");
+        app.write("Dockerfile", "FROM busybox\nCOPY . /app\n");
+        file("");
+        app.ctl("up -d");
+        app.ctl("env set -p staging DB_PASSWORD=of-staging");
+
+        file("volumes: ['.:/app:ro']");
+        assert_has(&app.fails("up -d -p staging --yes", 6), "a service mounts that file");
+        file("build: ., image: built");
+        assert_has(&app.fails("up -d -p staging --yes", 6), "add .env to .dockerignore");
+
+        app.write(".dockerignore", ".env\n");
+        app.ctl("up -d -p staging");
+        assert_eq!(app.sh("staging_web", "ls /app/.env 2>/dev/null || echo $DB"), "of-staging\n");
+    });
+}
+
+#[test]
+fn advice_names_the_right_variables_and_a_forgotten_file_or_an_edit_without_effect_is_noticed() {
+    on_nodes(1, |app| {
+        app.compose("services:\n  web: {<<: *task, env_file: .env}");
+        assert_has(&app.fails("up -d --preview try", 6), "ctl env import -p app --previews FILE");
+
+        app.ctl("env set SITE=of-the-stack");
+        assert_has(&app.said("status --all"), "stack app has variables, but is not deployed");
+        std::fs::copy(app.project.join("compose.yaml"), app.project.join("production.yaml")).unwrap();
+        app.ctl("up -d -f production.yaml");
+
+        app.write(".env", "SITE=edited\nMORE=1\n");
+        let said = app.fails("up -d", 2);
+        assert_has(&said, "was deployed with  -f production.yaml");
+        assert_has(&said, "the stack's own value of SITE is used, not that in .env");
     });
 }
 

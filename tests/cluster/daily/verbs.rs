@@ -17,7 +17,7 @@ const SHOP: &str = "services:
     command: sh -c 'echo web has started; exec httpd -f -h /etc'
     deploy: {replicas: 2}
     depends_on: [db]
-  db: {<<: *task, command: sh -c 'echo db has started; exec sleep 9999', volumes: ['data:/data']}
+  db: {<<: *task, command: sh -c 'echo db has started >&2; exec sleep 9999', volumes: ['data:/data']}
 volumes: {data: {}}
 ";
 
@@ -40,6 +40,7 @@ fn the_verbs_take_the_names_of_the_file_from_a_laptop() {
         for line in ["logs", "logs web db", "stack logs"] {
             assert_eq!(app.said(line).matches("has started").count(), 3, "{line}");
         }
+        assert_has(&app.ctl("logs db"), "db has started");
         assert_has(&app.fails("logs wbe", 3), "its services: db, web");
 
         // A pipe arrives without -i, as in Compose.
@@ -69,6 +70,8 @@ fn the_verbs_take_the_names_of_the_file_from_a_laptop() {
         assert_has(&app.said("stack ps"), "app_db.1");
         assert_has(&app.said("stack revisions"), "current");
         assert_has(&app.fails("stop web", 9), "ctl service scale app_web=0");
+        app.ctl("service scale app_db=0");
+        assert_has(&app.said("up -d"), "db 1/1");
 
         app.ctl("down");
         assert_has(&app.said("down"), "is not deployed");

@@ -82,7 +82,10 @@ fn a_finding_names_the_cause_and_the_stack_stays() {
 fn refusals(shell: &Shell<'_>) {
     shell.run("ctl user create dora --role operator --stack shop --out dora");
     for (command, cause) in [
-        ("ctl stack follow shop $URL/shop.git", "--as must name an operator"),
+        (
+            "ctl user create boss --role admin --no-bundle; ctl stack follow shop $URL/shop.git --as boss",
+            "--as must name an operator",
+        ),
         ("ctl stack follow blog $URL/shop.git --as ci", "--stack blog"),
         ("ctl stack follow shop $HOME/host --as ci", "expected a repository's URL"),
         ("ctl stack follow shop http://$FORGE:3000/dora/shop --as ci", "--allow-http"),

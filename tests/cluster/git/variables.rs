@@ -52,6 +52,10 @@ fn variables_lie_over_the_committed_env_file_in_runs_and_by_hand() {
         shell.says("cd shop; ctl stack plan", "uses its files (production.yaml)");
         assert!(!shell.run("cd shop; ctl stack plan").contains("removed"));
         shell.fails("cd shop; ctl up -d", "a deploy by hand cannot");
+
+        // The advice brings back what `down` has ended.
+        shell.run("cd shop; ctl down 2>../said; cd ..; $(sed -n 's/.*to bring it back so: *//; s/FILE/forge.pem/p' said)");
+        assert_eq!(values(), "changed variable secret");
     });
 }
 

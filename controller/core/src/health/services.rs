@@ -94,7 +94,12 @@ impl<'a> Slot<'a> {
             [task, ..] if task.state.ended_by_itself() => task.exit_reason(),
             [task, ..] if state.is_lost(task) => "its node is down".to_owned(),
             [task, ..] if task.is_unplaced() && !task.message.is_empty() => task.message.clone(),
-            [_, before, ..] if before.state.ended_by_itself() => before.exit_reason(),
+            // A task of a revision that was rolled back says nothing about this one.
+            [task, before, ..]
+                if before.state.ended_by_itself() && before.spec_version == task.spec_version =>
+            {
+                before.exit_reason()
+            }
             [task, ..] if task.desired > Desired::Running => "its task is being replaced".to_owned(),
             [task, ..] if !task.message.is_empty() => task.message.clone(),
             [task, ..] => format!("its task is {}", task.state),
@@ -207,9 +212,18 @@ fn add_crash_loop(report: &mut Report<'_>, service: &Service, replicas: &Replica
         },
     };
     let crashes = last.restarts().saturating_add(1);
+
+    let stack = report.state.stack_of(&service.spec.container).filter(|stack| stack.rollout.is_none());
+    let is_after_deploy = service.spec_version > 1 && report.now.since(service.revised_at) < CRASH_WINDOW;
+    let way_back = match stack.filter(|stack| is_after_deploy && stack.rollback_target(None).is_some()) {
+        Some(stack) => {
+            format!("; if its last deploy is the cause, `ctl stack rollback {}` undoes that", stack.name)
+        }
+        None => String::new(),
+    };
     report.add(Finding {
         severity: critical_if(replicas.slots.iter().all(is_failing)),
-        summary: format!("service {name} keeps crashing ({crashes} times): {}", last.exit_reason()),
+        summary: format!("service {name} keeps crashing ({crashes} times): {}{way_back}", last.exit_reason()),
         ..kind
     });
 }
@@ -382,7 +396,9 @@ fn check_update(report: &mut Report<'_>, service: &Service) {
         return;
     }
     let redeploy = stack.and_then(|stack| stack.redeploy.as_ref());
-    let is_accepted = redeploy.is_some_and(|redeploy| redeploy.at >= update.started_at);
+    let deployed_at =
+        redeploy.map(|redeploy| redeploy.at).max(stack.and_then(|stack| Some(stack.current()?.started_at)));
+    let is_accepted = deployed_at.is_some_and(|at| at > update.started_at);
     let is_of_stack = |finding: &Finding| {
         finding.object_type == "stack" && stack.is_some_and(|stack| stack.name == finding.object)
     };

@@ -252,6 +252,9 @@ fn shown(context: &Context, owner: &Owner) -> Result<v1::StackVariables, ApiErro
         version: last.map_or(0, |last| last.number),
         variables: variables::list(&values),
         history: history.collect(),
+        compose_files: stack
+            .map(|stack| variables::open_deployed(&context.ca, stack).compose_files)
+            .unwrap_or_default(),
         default_domain: state.routing().settings.default_domain.clone(),
         ..v1::StackVariables::default()
     };

@@ -1,11 +1,12 @@
 //! Waits for the outcome of a stack's revision. The controllers carry it out, so ending the wait changes nothing.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use proto::v1::stack_revision::State;
 use proto::v1::{
     ListTasksRequest, Service, Stack, StackRevision, Task, TaskState, WatchStackRequest, convergence,
+    update_status,
 };
 use tonic::{Code, Status};
 
@@ -20,6 +21,8 @@ use crate::view::is_job;
 
 /// An excerpt of so many lines may have left something out.
 const LONG_LOG_LINES: usize = 4;
+/// The log of a failure goes into the error, unless the rollback takes longer than this.
+const MAX_LOG_DELAY: Duration = Duration::from_secs(3);
 
 /// A change of a stack that the controllers have started.
 #[derive(Debug)]
@@ -32,6 +35,9 @@ pub struct Rollout {
     stacks: Stacks,
     /// Of the service that made the revision fail.
     last_log_lines: Vec<String>,
+    /// When those lines are reported, if the rollback has not ended by then.
+    log_due: Option<Instant>,
+    is_log_reported: bool,
     /// The services whose logs were reported while the revision still waited for them.
     crashing: BTreeSet<String>,
 }
@@ -44,6 +50,8 @@ impl Rollout {
             target: client.target.clone(),
             stacks,
             last_log_lines: Vec::new(),
+            log_due: None,
+            is_log_reported: false,
             crashing: BTreeSet::new(),
         }
     }
@@ -69,9 +77,14 @@ impl Rollout {
             _ => self.see_tasks(),
         };
         let message = format!("the deploy of {} failed: {}", self.stack, failed.message);
-        let mut error =
-            CommandError { hints: self.last_log_lines, ..CommandError::new(Kind::NotConverged, message) };
-        if error.hints.len() >= LONG_LOG_LINES {
+        let is_long = self.last_log_lines.len() >= LONG_LOG_LINES;
+        let mut error = CommandError::new(Kind::NotConverged, message);
+
+        // A long log that stands above is not repeated.
+        if !(is_long && self.is_log_reported) {
+            error.hints = self.last_log_lines;
+        }
+        if is_long {
             error = error
                 .hint(format!("the whole log:  ctl stack logs --revision {} {}", self.revision, self.stack));
         }
@@ -125,18 +138,28 @@ impl Rollout {
             answers => answers.map_err(connection_lost)?.into_inner(),
         };
         loop {
-            let answer = answers.message().await;
+            let due = self.log_due.unwrap_or_else(Instant::now);
+            let answer = tokio::select! {
+                answer = answers.message() => answer,
+                () = tokio::time::sleep_until(due.into()), if self.log_due.is_some() => {
+                    report(Progress { done: 0, wanted: 0, message: "", log: &self.last_log_lines });
+                    self.log_due = None;
+                    self.is_log_reported = true;
+                    continue;
+                }
+            };
             *last_contact = Instant::now();
             let stack = match answer {
                 Err(status) if is_gone(&status) => return Ok(None),
                 answer => answer.map_err(connection_lost)?.ok_or_else(watch_ended)?.stack.unwrap_or_default(),
             };
             let Some(revision) = self.revision_in(&stack) else { return Ok(Some(stack)) };
-            let has_failed =
-                matches!(revision.state(), State::RollingBack | State::RolledBack | State::Failed);
             // At once: the rollback removes new services, and their logs with them.
-            if has_failed && self.last_log_lines.is_empty() {
+            if has_failed(&stack, revision) && self.last_log_lines.is_empty() {
                 self.last_log_lines = read_logs(&self.target, &stack, revision).await.unwrap_or_default();
+                if !self.last_log_lines.is_empty() {
+                    self.log_due = Some(Instant::now() + MAX_LOG_DELAY);
+                }
             }
             let log = self.logs_of_new_crashes(&stack, revision).await;
             let message = match revision.state() {
@@ -178,6 +201,17 @@ impl Rollout {
         }
         lines
     }
+}
+
+/// A service whose update fails rolls back by itself, and only then does the revision fail.
+fn has_failed(stack: &Stack, revision: &StackRevision) -> bool {
+    let mut updates = stack.services.iter().flat_map(|service| &service.update_status);
+
+    matches!(revision.state(), State::RollingBack | State::RolledBack | State::Failed)
+        || updates.any(|update| {
+            update.state() == update_status::State::RollingBack
+                && update.started_at_ms > revision.started_at_ms
+        })
 }
 
 /// The names of the services of a revision that the controllers regard as failed.

@@ -1,4 +1,4 @@
-//! Narrows a deploy to the services that the command line names, and applies its `--scale`.
+//! Narrows a deploy to the services that the command line names, and sets the numbers of replicas that it asks for.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,11 @@ pub(super) fn apply(
     deployed: &[ServiceSpec],
     options: &Options,
 ) -> Result<(), CommandError> {
+    for service in stack.spec.services.iter_mut().filter(|_| options.starts_stopped) {
+        let is_stopped =
+            |old: &ServiceSpec| old.name == name_of(service) && old.replicas == 0 && old.autoscale.is_none();
+        service.keep_replicas &= !deployed.iter().any(is_stopped);
+    }
     for (key, replicas) in &options.scale {
         let name = cluster_name(stack, key)?;
         for service in stack.spec.services.iter_mut().filter(|service| name_of(service) == name) {

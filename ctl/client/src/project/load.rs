@@ -6,7 +6,7 @@ use std::path::Path;
 use compose::Options;
 use proto::v1::git_client::GitClient;
 use proto::v1::variables_client::VariablesClient;
-use proto::v1::{FollowedStack, GetVariablesRequest, ListFollowedStacksRequest, StackVariables};
+use proto::v1::{FollowedStack, GetVariablesRequest, ListFollowedStacksRequest, StackVariables, Variable};
 use proto::variables::{ByFile, by_file};
 use tonic::Code;
 
@@ -111,12 +111,60 @@ pub async fn load_for_deploy(target: &Target, mut options: Options, by: By) -> R
     if let Some(follow) = follow {
         use_files_of(&follow, &mut options, &mut of_cluster);
     }
-    if let Some(variables) = variables? {
-        use_variables(variables, &name, &mut options, &mut of_cluster);
+    let variables = variables?;
+    if let Some(variables) = &variables {
+        use_variables(variables.clone(), &name, &mut options, &mut of_cluster);
     }
     options.project_name = Some(name);
 
-    Ok(Project { of_cluster, ..Project::load(&options)? })
+    let project = Project::load(&options)?;
+    if let Some(variables) = variables.filter(|_| by == By::Hand) {
+        of_cluster.risks.extend(other_files(&project, &options, &variables.compose_files));
+        of_cluster.warnings.extend(ignored_edits(&project, &options, &variables).await);
+    }
+    Ok(Project { of_cluster, ..project })
+}
+
+/// Notices a forgotten `-f`: the stack runs with files that the user had named, and this deploy has taken the default ones.
+fn other_files(project: &Project, options: &Options, deployed: &[String]) -> Option<String> {
+    let now = project.files.files();
+    let was_named = deployed.iter().any(|file| !compose::is_default_file(file) && !now.contains(file));
+    if !was_named || !options.files.is_empty() || !now.iter().all(|file| compose::is_default_file(file)) {
+        return None;
+    }
+
+    let flags: Vec<String> = deployed.iter().map(|file| format!("-f {}", printable(file))).collect();
+    Some(format!(
+        "this deploy reads {}, but stack {} was deployed with  {}",
+        now.join(", "),
+        project.name(),
+        flags.join(" ")
+    ))
+}
+
+/// Notices an edit of `.env` that has no effect, because the stack has a variable of that name.
+async fn ignored_edits(project: &Project, options: &Options, stack: &StackVariables) -> Option<String> {
+    let path = project.files.directory().join(".env");
+    let file = path.metadata().ok().filter(std::fs::Metadata::is_file)?;
+    let is_newer = crate::platform::attributes(&path, &file).modified_ns / 1_000_000
+        > i64::try_from(stack.history.last()?.created_at_ms).ok()?;
+    // The values in git are defaults, which are meant to be overridden.
+    if !is_newer || crate::git::is_tracked(&path).await {
+        return None;
+    }
+
+    let (values, _) = compose::read_env_file(&path, options).ok()?;
+    let differs = |variable: &&Variable| {
+        variable.file.is_empty() && values.get(&variable.name).is_some_and(|value| *value != variable.value)
+    };
+    let names: Vec<&str> =
+        stack.variables.iter().filter(differs).map(|variable| variable.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the stack's own value of {} is used, not that in .env; change it with `ctl env set`",
+            compose::short_list(names)
+        )
+    })
 }
 
 /// `None` if the controllers are too old, or the user may not read them. The controllers refuse the deploy if it needs them.

@@ -20,10 +20,12 @@ struct Found {
     positions: BTreeMap<String, Position>,
 }
 
+/// `whose` are the options of `ctl env` that select this stack's variables.
 pub(super) fn read(
     model: &mut Node,
     directory: &Path,
     variables: &Variables,
+    whose: &str,
     session: &Session,
 ) -> Result<(), Error> {
     let Some(Node { value: Value::Map(services), .. }) = model.get_mut("services") else { return Ok(()) };
@@ -33,7 +35,14 @@ pub(super) fn read(
         let own = own_values(service, "environment");
         let mut found = Found::default();
         for file in service.remove("env_file").iter().flat_map(Node::items) {
-            used.env_files.push(read_env_file(file, directory, &[variables, &own], &mut found, session)?);
+            used.env_files.push(read_env_file(
+                file,
+                directory,
+                &[variables, &own],
+                &mut found,
+                whose,
+                session,
+            )?);
         }
         session.uses.borrow_mut().add_service(used);
         add(service, "environment", found);
@@ -64,6 +73,7 @@ fn read_env_file(
     directory: &Path,
     outer: &[&Variables],
     found: &mut Found,
+    whose: &str,
     session: &Session,
 ) -> Result<EnvFile, Error> {
     let path = path_of(file);
@@ -75,7 +85,9 @@ fn read_env_file(
         values = read_file(file, outer, found, session)?;
     } else if is_required(file) && of_stack.is_none() {
         let option = if key.is_empty() { String::new() } else { format!("--env-file {key} ") };
-        let hint = format!("if it is not in git, give the stack its variables:  ctl env import {option}FILE");
+        let hint = format!(
+            "if it is not in git, give the stack its variables:  ctl env import {whose} {option}FILE"
+        );
         read_file(file, outer, found, session).map_err(|error| Error::new(format!("{error}; {hint}")))?;
     }
 

@@ -61,6 +61,11 @@ pub fn has_project(directory: &Path) -> bool {
     discover::search(directory).is_ok()
 }
 
+/// Whether a file of this name is read without `-f`.
+pub fn is_default_file(name: &str) -> bool {
+    discover::NAMES.contains(&name) || discover::OVERRIDES.contains(&name)
+}
+
 /// The Compose file that a directory needs, if it has a Dockerfile and no such file. It serves the port that the Dockerfile
 /// exposes: by a route if the cluster has a default domain, and otherwise as a published port.
 pub fn starter_file(directory: &Path, has_default_domain: bool) -> Option<String> {

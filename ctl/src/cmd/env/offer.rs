@@ -32,7 +32,7 @@ pub(super) async fn after_change(
     let outcome = match stack.deploy() {
         Deploy::NotNeeded => return Ok(()),
         Deploy::Files => {
-            output::note(&format!("{}\n  {}", needs_files(set, stack), deploy_by_hand(set)));
+            output::note(&format!("{}\n  {}", needs_files(set, stack), deploy_by_hand(set, stack)));
             return Ok(());
         }
         Deploy::Variables | Deploy::Git => carry_out(set, stack, flags).await,
@@ -63,7 +63,9 @@ pub(super) async fn deploy(set: &Set, flags: &Flags) -> Result<(), CommandError>
             return Ok(());
         }
         Deploy::Files => {
-            return Err(CommandError::new(Kind::Conflict, needs_files(set, &stack)).hint(deploy_by_hand(set)));
+            return Err(
+                CommandError::new(Kind::Conflict, needs_files(set, &stack)).hint(deploy_by_hand(set, &stack))
+            );
         }
         Deploy::Variables | Deploy::Git => show::result(set, &stack, &show::in_words(&stack.pending)),
     }
@@ -87,12 +89,15 @@ fn needs_files(set: &Set, stack: &StackVariables) -> String {
     format!("the variables of {set} wait for a deploy of its Compose files{reason}")
 }
 
-fn deploy_by_hand(set: &Set) -> String {
-    let files = set.global.project.iter().flat_map(|project| &project.files);
-    let files: String = files.map(|file| format!(" -f {}", file.display())).collect();
-    let preview = if set.of_previews { " --preview LABEL" } else { "" };
+fn deploy_by_hand(set: &Set, stack: &StackVariables) -> String {
+    let mut project = set.global.project.clone().unwrap_or_default();
+    project.project_name = Some(set.stack.clone());
+    if project.files.is_empty() && !stack.compose_files.iter().all(|file| compose::is_default_file(file)) {
+        project.files = stack.compose_files.iter().map(|file| printable(file).into()).collect();
+    }
 
-    format!("in the project's folder:  ctl up -d -p {}{files}{preview}", set.stack)
+    let preview = if set.of_previews { " --preview LABEL" } else { "" };
+    format!("in the project's folder:  ctl up -d{}{preview}", project.words())
 }
 
 /// False if the user has not agreed.

@@ -32,20 +32,23 @@ pub(in crate::cmd) struct Selection {
     /// Print no colours, as Compose's option of this name does
     #[arg(long, hide = true)]
     no_color: bool,
+    /// What tasks wrote to standard error is printed on standard output too, as Compose does.
+    #[arg(skip)]
+    pub(in crate::cmd) is_one_stream: bool,
 }
 
 impl Selection {
-    /// The last lines of each task, and all that follow.
-    pub(in crate::cmd) fn following() -> Self {
+    /// The last lines of each task since that time, and all that follow.
+    pub(in crate::cmd) fn following(since_ms: u64) -> Self {
         let which = Which {
             follow: true,
             tail: Tail(Some(100)),
-            since: None,
+            since: Some(since_ms.saturating_mul(1_000_000)),
             until: None,
             timestamps: false,
             details: false,
         };
-        Self { which, grep: None, revision: None, no_log_prefix: false, no_color: false }
+        Self { which, grep: None, revision: None, no_log_prefix: false, no_color: false, is_one_stream: true }
     }
 
     /// The prefix for the lines of a stack.
@@ -137,6 +140,7 @@ pub(in crate::cmd) async fn print(
         which,
         prefix,
         format: global.output,
+        is_one_stream: selection.is_one_stream,
         colour: !selection.no_color && output::is_coloured(&io::stdout()),
     };
     let mut joiner = Joiner::new();
@@ -224,6 +228,7 @@ struct Printer<'a> {
     prefix: Prefix,
     format: Format,
     colour: bool,
+    is_one_stream: bool,
 }
 
 impl Printer<'_> {
@@ -238,7 +243,7 @@ impl Printer<'_> {
         text.extend_from_slice(self.which.prefix(&line).as_bytes());
         text.extend_from_slice(&line.data);
         text.push(b'\n');
-        output::bytes(&text, line.stderr)
+        output::bytes(&text, line.stderr && !self.is_one_stream)
     }
 
     fn prefix(&self, source: &Source) -> String {

@@ -1,13 +1,18 @@
 //! `ctl stack follow`, `sync` and `unfollow`.
 
+mod again;
 mod user;
+
+pub(super) use again::command_to_follow_again;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use container_spec::notation;
 use ctl_client::{Target, input};
-use proto::v1::{FollowBranchRequest, PullRequestPreviews, SyncStackRequest, UnfollowBranchRequest};
+use proto::v1::{
+    FollowBranchRequest, GetVariablesRequest, PullRequestPreviews, SyncStackRequest, UnfollowBranchRequest,
+};
 use serde_json::json;
 
 use super::deploy::{PreviewFlags, seconds};
@@ -208,10 +213,15 @@ pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, Com
         }
     };
     let request = request(args, base)?;
-    let dropped = old.and_then(|old| dropped_options(&old, &request));
+    match &old {
+        Some(old) => output::warnings(&Vec::from_iter(dropped_options(old, &request))),
+        None if request.files.is_empty() => {
+            output::warnings(&Vec::from_iter(files_deployed_by_hand(global, &stack).await))
+        }
+        None => {}
+    }
 
-    let mut answer = user::follow(global, &mut git, request).await.map_err(advise_ca)?;
-    answer.warnings.extend(dropped);
+    let answer = user::follow(global, &mut git, request).await.map_err(advise_ca)?;
     let follows = format!("{stack} follows branch {}", answer.branch);
     let lines = match answer.webhook_url.as_str() {
         "" => vec![format!(
@@ -233,6 +243,28 @@ pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, Com
         runs::wait(&mut git, &stack, answer.run).await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Warns if the runs would take the default Compose file, although the stack was deployed from others.
+async fn files_deployed_by_hand(global: &Global, stack: &str) -> Option<String> {
+    let request = GetVariablesRequest { stack: stack.to_owned(), of_previews: false };
+    let files = Target::from(global)
+        .variables()
+        .await
+        .ok()?
+        .get_variables(request)
+        .await
+        .ok()?
+        .into_inner()
+        .compose_files;
+    if files.iter().all(|file| compose::is_default_file(file)) {
+        return None;
+    }
+
+    let names = safe_text::printable(&files.join(", "));
+    Some(format!(
+        "stack {stack} was deployed from {names}, but its runs take the default file; add -f with the path from the repository's root"
+    ))
 }
 
 /// Git's own words do not say which option helps. They differ between its TLS libraries.

@@ -92,6 +92,12 @@ pub struct ConfigArgs {
     /// Lay the stack's variables over the env files, as a deploy does; this asks the cluster
     #[arg(long)]
     with_variables: bool,
+    /// Print only the names of the services
+    #[arg(long)]
+    services: bool,
+    /// Only check the files, and print nothing but mistakes
+    #[arg(long, short = 'q')]
+    quiet: bool,
     /// Options of Docker's that are refused.
     #[command(flatten)]
     refused: Refused<OfConfig>,
@@ -117,6 +123,11 @@ pub(in crate::cmd) async fn print(global: &Global, args: ConfigArgs) -> Result<E
     let project = if args.with_variables { load(global, options).await? } else { Project::load(&options)? };
 
     output::warnings(project.warnings());
-    output::json(&project.to_json());
+    let model = project.to_json();
+    if args.services {
+        model["services"].as_object().into_iter().flatten().for_each(|(name, _)| output::line(name));
+    } else if !args.quiet {
+        output::json(&model);
+    }
     Ok(ExitCode::SUCCESS)
 }

@@ -8,7 +8,7 @@ use ctl_client::{Target, deploy, ship};
 use proto::v1::volumes_client::VolumesClient;
 use proto::v1::{ClusterVolume, GetCallerRequest, ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest};
 
-use super::change;
+use super::{change, follow};
 use crate::cmd::folder;
 use crate::cmd::volume::{cluster, records};
 use crate::context::Config;
@@ -89,7 +89,7 @@ pub async fn down(global: &Global, args: DownArgs) -> Result<ExitCode, CommandEr
         .hint("if that is what you want, add --yes"));
     }
     if !args.yes && !args.volumes && is_deployed && terminal::stdin_is_terminal() {
-        confirm_removal(global, &stack)?;
+        confirm_removal(global, &stack).await?;
     }
 
     let stacks = vec![stack.clone()];
@@ -112,11 +112,16 @@ pub async fn down(global: &Global, args: DownArgs) -> Result<ExitCode, CommandEr
 }
 
 /// The user has named neither the stack nor the cluster, and may have a laptop's containers in mind.
-fn confirm_removal(global: &Global, stack: &str) -> Result<(), CommandError> {
+async fn confirm_removal(global: &Global, stack: &str) -> Result<(), CommandError> {
     let context = global.context.clone().unwrap_or(Config::known()?.current);
+    let git = if follow::command_to_follow_again(global, stack).await.is_some() {
+        ", and ends its deploys from git"
+    } else {
+        ""
+    };
 
     if terminal::confirm(&format!(
-        "This removes stack {stack} from the cluster {context}; its volumes stay. Continue?"
+        "This removes stack {stack} from the cluster {context}{git}; its volumes stay. Continue?"
     ))? {
         return Ok(());
     }
@@ -127,7 +132,7 @@ pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, Com
     if args.stacks.is_empty() {
         let stack = folder::stack_name(global).await?;
         if !args.force && !args.volumes {
-            confirm_removal(global, &stack)?;
+            confirm_removal(global, &stack).await?;
         }
         args.stacks.push(stack);
     }
@@ -153,6 +158,7 @@ pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, Com
     let client = client::with_progress(global, Style::Auto);
     for name in &args.stacks {
         let images = if args.rmi { images(global).await? } else { BTreeSet::new() };
+        let follow_again = follow::command_to_follow_again(global, name).await;
         let mut unknown = None;
         match deploy::remove(&client, name).await {
             Ok(_) if args.detach => {}
@@ -164,6 +170,9 @@ pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, Com
             Err(error) => return Err(error),
         }
 
+        if let Some(command) = follow_again {
+            output::note(&format!("stack {name} no longer follows git; to bring it back so:  {command}"));
+        }
         if args.volumes
             && remove_volumes(global, name, args.now).await? == 0
             && let Some(error) = unknown

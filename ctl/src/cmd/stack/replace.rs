@@ -5,7 +5,7 @@ use ctl_client::view::printable;
 use ctl_client::{Client, Project};
 
 use super::change;
-use crate::error::{CommandError, Reason};
+use crate::error::{CommandError, Kind, Reason};
 use crate::terminal::Enter;
 use crate::{output, terminal};
 
@@ -19,7 +19,12 @@ pub(super) async fn plan(
 ) -> Result<Plan, CommandError> {
     let plan = async || deploy::plan(client, project, options.clone()).await;
 
-    Box::pin(when_free(client, project.name(), plan, replace, may_ask)).await
+    Box::pin(when_free(client, project.name(), plan, replace, may_ask)).await.map_err(|error| {
+        if error.kind == Kind::Conflict && error.message.contains("is already published") {
+            return error.hint("two stacks cannot share a port; use `x-route` instead of `ports`, or make the port a variable");
+        }
+        error
+    })
 }
 
 /// As [`plan`], for any change that `plan` plans.
@@ -47,8 +52,9 @@ pub(in crate::cmd) async fn when_free(
     if own.is_stuck || replace {
         output::note(&format!("{earlier}; this one replaces it"));
     } else if !may_ask || !terminal::agrees(&format!("{earlier}. Replace it?"), Enter::No) {
-        return Err(CommandError { message: earlier, ..busy }
-            .hint("wait for it, or replace it:  ctl up -d --replace"));
+        return Err(busy.hint(earlier).hint(format!(
+            "wait for it, give `ctl up` or `ctl deploy` --replace, or roll it back:  ctl stack cancel {stack}"
+        )));
     }
 
     if let Some(mut rollback) = deploy::make_way(client, stack).await? {

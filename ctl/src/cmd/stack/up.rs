@@ -103,6 +103,7 @@ impl Args {
             services: self.services.clone(),
             scale: self.scale.clone(),
             no_deps: self.no_deps,
+            starts_stopped: true,
             ..self.source.options(resolve_image)
         }
     }
@@ -129,7 +130,11 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
     let stack = plan.stack.clone();
     let changed: Vec<String> = plan.differences.iter().map(|difference| difference.name.clone()).collect();
     let rollout = plan.apply(&client).await?;
+    let is_first = rollout.revision == 1;
     change::finish(&client.target, rollout, global.output, args.quiet).await?;
+    if is_first && !args.quiet {
+        advise_route(global, &stack).await;
+    }
     if args.force_recreate {
         recreate_unchanged(global, &stack, &changed, &args).await?;
     }
@@ -137,8 +142,14 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
     if args.watch {
         keep_in_step(global, &client, &project, &options, args.quiet).await?;
     } else if !args.detach {
-        output::note("following the logs; after Ctrl-C the stack keeps running, until  ctl down");
-        return list::logs_of(global, &logs::Selection::following(), &stack, &args.services).await;
+        let since_ms =
+            folder::get_stack(global, &stack).await?.revisions.last().map_or(0, |last| last.started_at_ms);
+
+        output::note("following the logs until Ctrl-C");
+        let code =
+            list::logs_of(global, &logs::Selection::following(since_ms), &stack, &args.services).await?;
+        output::note(&format!("\nstack {stack} keeps running; to remove it:  ctl down -p {stack}"));
+        return Ok(code);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -159,6 +170,19 @@ fn confirm(plan: &Plan, remove_orphans: bool) -> Result<(), CommandError> {
     let flag = if plan.risks.is_empty() { "--remove-orphans" } else { "--yes" };
     Err(CommandError::new(Kind::Usage, "this plan needs a yes, and standard input is not a terminal")
         .hint(format!("if it is what you want, add {flag}")))
+}
+
+/// Whoever comes from Compose publishes ports, and does not know that one line gives an address.
+async fn advise_route(global: &Global, stack: &str) {
+    let Ok(stack) = folder::get_stack(global, stack).await else { return };
+    let specs = || stack.services.iter().flat_map(|service| &service.spec);
+    if specs().any(|spec| !spec.routes.is_empty()) || specs().all(|spec| spec.ports.is_empty()) {
+        return;
+    }
+
+    let has_domain = !ctl_client::project::default_domain(&global.into()).await.is_empty();
+    let route = if has_domain { "PORT" } else { "HOST=PORT" };
+    output::note(&format!("for an HTTPS address, add  x-route: {route}  to a service"));
 }
 
 async fn recreate_unchanged(

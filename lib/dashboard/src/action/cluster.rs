@@ -18,13 +18,9 @@ pub(super) async fn roll_back_stack(view: &View, plan: &mut Plan) -> Result<Step
     let name = view.url.get("name");
     let to = view.url.number("value").unwrap_or(0);
     let change = Some(v1::StackChange {
-        roll_back_volumes: false,
-        commit: None,
-        preview: None,
-        variables_version: None,
-        variable_uses: None,
         stack: name.to_owned(),
         to: Some(v1::stack_change::To::RollBack(to)),
+        ..Default::default()
     });
     let planned =
         view.stacks().plan_stack(v1::PlanStackRequest { change: change.clone() }).await?.into_inner();

@@ -9,12 +9,21 @@ const READ_ONLY_VERBS: &str = "can completion dashboard df diff docker-env du ev
                      requests revisions routes runs save services settings show snapshots stats status support tags top trash version wait";
 
 /// A reason, and the commands that it holds for.
-const LEFT_OUT: [(&str, &str); 13] = [
+const LEFT_OUT: [(&str, &str); 15] = [
+    (
+        "they make the calls of `deploy`, `stack rm`, `service update --force`, `service run` and the commands for containers",
+        "up, down, compose up, compose down, compose restart, compose run, compose exec, compose cp, compose port-forward, \
+         service restart, stack restart, env deploy",
+    ),
+    (
+        "they change values that reach a service only by a deploy or an update",
+        "env import, env prune, env set, env undo, env unset, config rollback, secret rollback",
+    ),
     (
         "it makes a second cluster of a rehearsal, whose backups the first one warns of for days",
         "cluster take-over",
     ),
-    ("they only read", "cluster root, image verify, import swarm, stack config"),
+    ("they only read", "cluster root, image verify, import swarm, stack config, compose config, env get"),
     (
         "they change only the client's own files",
         "context import, context rm, context update, context use, login, logout",
@@ -47,7 +56,7 @@ const LEFT_OUT: [(&str, &str); 13] = [
         "alert delay, alert receiver add, alert receiver rm, alert silence, alert test, alert unsilence, \
          cluster rotate-root, cluster unlock, cluster unlock-key, registry token create, registry token rm, user allow, \
          user docker-socket, user rekey, user renew, user rm, user role, user stacks, user quota, user trust, \
-         issuer add, issuer rm, context login, context logout",
+         issuer add, issuer rm, context connect, context login, context logout",
     ),
     (
         "they change networks, routes and configs, which no volume or backup depends on",

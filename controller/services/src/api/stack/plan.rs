@@ -194,6 +194,7 @@ pub(super) async fn plan(
             let given = variables::Given {
                 version: change.variables_version,
                 uses: change.variable_uses,
+                compose_files: change.compose_files,
                 is_partial,
             };
             Goal::Deploy { spec, preview: change.preview, variables: Box::new(given) }

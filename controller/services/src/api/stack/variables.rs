@@ -16,6 +16,8 @@ use crate::variables::{self, Details};
 
 /// Larger uses are not recorded, and a change of variables then needs the files.
 const MAX_USES_BYTES: usize = 1 << 20;
+/// A longer list of Compose files is not recorded.
+const MAX_FILE_NAMES_BYTES: usize = 4 << 10;
 /// The most variables that one warning names.
 const MAX_NAMED: usize = 8;
 
@@ -23,6 +25,7 @@ const MAX_NAMED: usize = 8;
 pub(super) struct Given {
     pub(super) version: Option<u64>,
     pub(super) uses: Option<v1::VariableUses>,
+    pub(super) compose_files: Vec<String>,
     /// Only some of the stack's services are deployed.
     pub(super) is_partial: bool,
 }
@@ -60,12 +63,16 @@ pub(super) fn of_deploy(
     let mut values_id = version.map_or(0, |version| version.values_id);
     let uses = given.uses.filter(|uses| uses.encoded_len() <= MAX_USES_BYTES);
 
+    let is_short =
+        given.compose_files.iter().map(|file| file.len() + 1).sum::<usize>() <= MAX_FILE_NAMES_BYTES;
+    let compose_files = if is_short { given.compose_files } else { Vec::new() };
+
     // The other services keep the values that they have.
     if let Some(stack) = stack.filter(|stack| given.is_partial && stack.running_revision().is_some()) {
         values = variables::open_deployed(&trial.context.ca, stack).values();
         values_id = recorded(stack).map_or(0, |deployed| deployed.values_id);
     }
-    Ok(Some(record(trial, stack, values_id, &Details::new(&values, uses))?))
+    Ok(Some(record(trial, stack, values_id, &Details::new(&values, uses, compose_files))?))
 }
 
 /// The stack as it runs, with the environment that its newest variables give each service.
@@ -107,7 +114,12 @@ pub(super) fn content(
     }
 
     trial.warnings.extend(unused_warning(uses, &deployed.values(), &values));
-    let record = record(trial, Some(stack), values_id, &Details::new(&values, Some(uses.clone())))?;
+    let record = record(
+        trial,
+        Some(stack),
+        values_id,
+        &Details::new(&values, Some(uses.clone()), deployed.compose_files.clone()),
+    )?;
     Ok((content, record))
 }
 

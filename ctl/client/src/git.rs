@@ -10,7 +10,7 @@ use proto::v1::GitCommit;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `None` outside of a repository, and without git.
-pub(super) async fn of(directory: &Path) -> Option<GitCommit> {
+pub(crate) async fn commit(directory: &Path) -> Option<GitCommit> {
     directory.ancestors().find(|folder| folder.join(".git").exists())?;
     // It may only lie below a repository, such as that of a home directory.
     git(directory, &["ls-tree", "HEAD"]).await.filter(|tracked| !tracked.is_empty())?;
@@ -34,7 +34,7 @@ pub(super) async fn of(directory: &Path) -> Option<GitCommit> {
 }
 
 /// Whether git has this file.
-pub(super) async fn is_tracked(file: &Path) -> bool {
+pub(crate) async fn is_tracked(file: &Path) -> bool {
     let Some((directory, name)) = file.parent().zip(file.file_name().and_then(|name| name.to_str())) else {
         return false;
     };
