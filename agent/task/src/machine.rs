@@ -95,7 +95,7 @@ pub enum Health {
     Failing(String),
     /// Bad, and what its last check said.
     Bad(String),
-    /// Its check cannot find this program. The task runs as one without a check.
+    /// The health check cannot find this program. The task runs as one without a check.
     Unchecked(String),
 }
 

@@ -11,16 +11,16 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::text;
 
-/// Of each set.
+/// How many versions of each set of variables are kept.
 const KEPT_VERSIONS: usize = 30;
 const MAX_SETS: usize = 2_000;
 
 /// The set that a deploy of this stack uses. A preview never gets that of the stack which it previews.
 #[must_use]
 pub fn owner(state: &State, stack: &str) -> Owner {
-    match state.preview(stack).filter(|_| state.is_preview(stack)) {
-        Some(preview) => Owner { stack: preview.of.clone(), of_previews: true },
-        None => Owner::stack(stack),
+    match state.preview(stack) {
+        Some(preview) if state.is_preview(stack) => Owner { stack: preview.of.clone(), of_previews: true },
+        _ => Owner::stack(stack),
     }
 }
 
@@ -94,9 +94,11 @@ pub(crate) fn check(report: &mut Report<'_>) {
 
     for stack in state.stacks().filter(|stack| stack.rollout.is_none() && !state.is_preview(&stack.name)) {
         let name = &stack.name;
-        let Some(version) = newest(state, &Owner::stack(name)).filter(|_| is_outdated(state, stack)) else {
+        let Some(version) = newest(state, &Owner::stack(name)) else { continue };
+        if !is_outdated(state, stack) {
             continue;
-        };
+        }
+
         let has_failed = stack.revisions.last().is_some_and(|last| {
             last.state == StackState::RolledBack && last.started_at >= version.created_at
         });

@@ -32,7 +32,7 @@ pub struct Context {
     /// Unix socket of the agent on this host, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<PathBuf>,
-    /// Its ssh host is only the way to the cluster, and commands are not about that host's containers.
+    /// The context's ssh host is only the way to the cluster, and commands are not about that host's containers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cluster_only: bool,
     /// Used instead of the three files.

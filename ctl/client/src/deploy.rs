@@ -88,7 +88,7 @@ pub struct Plan {
     pub warnings: Vec<String>,
     /// Warnings of a mistake that would do harm. With any, a person should have to say yes.
     pub risks: Vec<String>,
-    /// It is a deploy by hand of a stack that follows git.
+    /// The stack follows git, and this deploy is by hand.
     pub is_followed: bool,
     stacks: Stacks,
     change: StackChange,
@@ -144,7 +144,7 @@ pub async fn plan_variables(client: &Client, stack: &str) -> Result<Plan, Comman
 pub struct OwnDeploy {
     /// What it waits for.
     pub progress: String,
-    /// It has failed already, or one of its services keeps crashing.
+    /// The deploy has failed already, or one of its services keeps crashing.
     pub is_stuck: bool,
 }
 
@@ -153,7 +153,10 @@ pub async fn own_deploy(client: &Client, stack: &str) -> Result<Option<OwnDeploy
     let request = GetStackRequest { stack: stack.to_owned() };
     let stack =
         client.target.stacks().await?.get_stack(request).await?.into_inner().stack.unwrap_or_default();
-    let Some(revision) = stack.revisions.last().filter(|_| stack.is_callers_deploy) else { return Ok(None) };
+    if !stack.is_callers_deploy {
+        return Ok(None);
+    }
+    let Some(revision) = stack.revisions.last() else { return Ok(None) };
 
     let is_stuck = revision.state() == State::RollingBack
         || rollout::failing_services(&stack, revision).next().is_some();

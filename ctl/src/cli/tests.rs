@@ -120,6 +120,28 @@ fn container_and_image_commands_work_without_their_group() {
 }
 
 #[test]
+fn what_people_type_after_docker_compose_is_understood() {
+    for line in [
+        "-f a.yaml -f b.yaml --env-file x.env --profile p up -d --wait --build --remove-orphans --force-recreate web",
+        "-p shop up -d --no-deps --pull always --quiet-pull --scale web=3 web",
+        "-p shop down -v --rmi local --remove-orphans",
+        "--context c -p shop ps -a --format json web",
+        "-p shop logs -f --tail=100 --no-color --no-log-prefix -t web db",
+        "-p shop exec -T -u root -e A=1 --index 2 db psql -U postgres",
+        "-p shop run --rm --no-deps -it --entrypoint sh web -c ls",
+        "-p shop restart --no-deps web db",
+        "-p shop cp web:/a .",
+        "-p shop config --services",
+        "-p shop env set A=1",
+    ] {
+        let words: Vec<_> = format!("ctl {line}").split(' ').map(Into::into).collect();
+        let (cli, _) = super::read(&words).unwrap_or_else(|error| panic!("{line}: {error}"));
+
+        assert!(matches!(cli.command, Command::Compose(_)), "{line}");
+    }
+}
+
+#[test]
 fn mistakes_are_refused() {
     for (line, kind) in [
         ("nonsense web", ErrorKind::InvalidSubcommand),

@@ -22,17 +22,17 @@ use crate::terminal;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Stack name (default: that of the Compose file in this or a parent directory)
-    #[arg(long, short = 'p', global = true, alias = "stack", value_name = "STACK")]
-    project_name: Option<String>,
+    #[arg(long = "project-name", short = 'p', global = true, alias = "stack", value_name = "STACK")]
+    stack: Option<String>,
     /// Compose file that tells the stack and its env files
     #[arg(long = "file", short = 'f', global = true, value_name = "FILE")]
-    files: Vec<PathBuf>,
+    compose_files: Vec<PathBuf>,
     /// The variables that all previews of the stack get; they never get the stack's own
     #[arg(long, global = true)]
     previews: bool,
-    /// Of this `env_file` of the Compose file, instead of .env
-    #[arg(long, global = true, value_name = "FILE")]
-    env_file: Option<PathBuf>,
+    /// Use the variables for this `env_file` of the Compose file, instead of those for .env
+    #[arg(long = "env-file", global = true, value_name = "FILE")]
+    of_file: Option<PathBuf>,
     #[command(subcommand)]
     command: Command,
 }
@@ -130,12 +130,12 @@ fn answer(answer: Result<Response<StackVariables>, Status>) -> Result<StackVaria
 /// Performs the command.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let project =
-        ProjectFlags { files: args.files, project_name: args.project_name, ..ProjectFlags::default() };
-    let global = Global { project: Some(project), ..global.clone() };
+        ProjectFlags { files: args.compose_files, project_name: args.stack, ..ProjectFlags::default() };
+    let global = Global { project: Some(project.after(global.project.as_ref())), ..global.clone() };
     let stack = folder::stack_name(&global).await?;
 
     let mut set = Set { global, stack, of_previews: args.previews, file: None };
-    if let Some(path) = &args.env_file {
+    if let Some(path) = &args.of_file {
         set.file = Some(key_of(&set, path)?);
     }
 

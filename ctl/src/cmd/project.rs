@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use proto::v1::ServiceLogsRequest;
 
 use super::service::{logs, restart};
-use super::{container, folder, stack};
+use super::{container, env, folder, stack};
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output;
@@ -69,6 +69,9 @@ enum Command {
     PortForward(container::ForwardArgs),
     /// Print the Compose model after merging and interpolation, as JSON
     Config(stack::project::ConfigArgs),
+    /// The same as `ctl env`, so that options which choose the project can come first there too
+    #[command(hide = true)]
+    Env(env::Args),
     /// List stacks
     Ls(stack::list::LsArgs),
 }
@@ -114,6 +117,7 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
             Box::pin(container::run(global, container::Command::PortForward(args))).await
         }
         Command::Config(args) => stack::project::print(global, args).await,
+        Command::Env(args) => Box::pin(env::run(global, args)).await,
         Command::Ls(args) => stack::list::stacks(global, args).await,
     }
 }

@@ -4,7 +4,7 @@ use crate::ParseError;
 
 const MAX_NAME_BYTES: usize = 255;
 
-/// These choose the files and the stack, so they are read before the stack's variables are known.
+/// Variables that choose the files and the stack, and so are read before the stack's variables are known.
 const READ_EARLIER: [&str; 5] = [
     "COMPOSE_DISABLE_ENV_FILE",
     "COMPOSE_ENV_FILES",

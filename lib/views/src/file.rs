@@ -17,7 +17,7 @@ pub struct FileRow {
     labels: BTreeMap<String, String>,
     versions: Vec<Version>,
     services: Vec<String>,
-    /// Those that need it to follow git.
+    /// The stacks that need this secret to follow git.
     stacks: Vec<String>,
     /// Of what is filled in for each task.
     #[serde(skip_serializing_if = "Option::is_none")]

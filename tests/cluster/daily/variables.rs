@@ -164,7 +164,7 @@ fn staging_and_previews_do_not_get_the_secrets_of_production() {
         // Once it has variables, not even --yes lets a forgotten one through.
         app.ctl("env import -p staging staging.env");
         assert_has(&app.fails("up -d -p staging --yes", 6), "ctl env set -p staging SIGNING_KEY=VALUE");
-        app.ctl("env set -p staging --generate SIGNING_KEY");
+        app.ctl("-p staging env set --generate SIGNING_KEY");
         app.ctl("up -d -p staging");
         assert_eq!(
             [app.variable("staging_web", "DB"), app.variable("staging_web", "API_TOKEN")],

@@ -57,7 +57,7 @@ pub struct Health {
     pub failing_streak: u32,
     /// The last results, oldest first, at most [`MAX_RESULTS`].
     pub log: VecDeque<HealthResult>,
-    /// Of a stack's task that has never been healthy: the program that its check cannot find.
+    /// The program that the check cannot find. Only set for a stack's task that has never been healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_program: Option<String>,
 }

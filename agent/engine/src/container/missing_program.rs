@@ -20,7 +20,7 @@ pub(super) fn of(command: &[String], result: &HealthResult) -> Option<String> {
         None if result.exit_code == NOT_FOUND => script.split_whitespace().next()?,
         _ => return None,
     };
-    Some(program.to_owned()).filter(|_| result.exit_code != 0 && program.len() <= MAX_NAME_BYTES)
+    (result.exit_code != 0 && program.len() <= MAX_NAME_BYTES).then(|| program.to_owned())
 }
 
 /// The program in a last line such as `/bin/sh: 1: curl: not found`.
@@ -29,7 +29,8 @@ fn last_complaint(output: &str) -> Option<&str> {
     let rest = line.strip_suffix(": not found").or_else(|| line.strip_suffix(": command not found"))?;
 
     let (shell, program) = rest.rsplit_once(": ")?;
-    Some(program).filter(|_| shell.split(':').next().is_some_and(|name| name.ends_with("sh")))
+    let is_of_shell = shell.split(':').next().is_some_and(|name| name.ends_with("sh"));
+    is_of_shell.then_some(program)
 }
 
 /// Whether the script tries something else, as `curl ... || wget ...` does. Then it is that which has failed.

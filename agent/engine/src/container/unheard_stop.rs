@@ -24,7 +24,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// the program keeps the other half of the grace period.
 const MAX_CLIENT_WAIT: Duration = Duration::from_secs(container_spec::defaults::STOP_GRACE.as_secs() / 2);
 
-/// These take signals only by handlers, which their status shows.
+/// A shell takes signals only by handlers, which /proc/PID/status shows.
 const SHELLS: [&str; 4] = ["sh", "ash", "dash", "bash"];
 
 /// A container that is known not to hear its stop signal.
@@ -41,8 +41,10 @@ impl UnheardStop {
     pub(crate) async fn detect(config: &EngineConfig, entry: &Entry) -> Option<Self> {
         let stop = {
             let record = &entry.live().record;
-            let first = record.life.pid.filter(|_| record.config.stop_grace.is_none())?;
-            Self { first, cgroup: record.cgroup(config), signal: record.stop_signal }
+            if record.config.stop_grace.is_some() {
+                return None;
+            }
+            Self { first: record.life.pid?, cgroup: record.cgroup(config), signal: record.stop_signal }
         };
 
         for look in 0..LOOKS {
@@ -129,7 +131,7 @@ fn listeners(processes: &BTreeMap<i32, Process>, first: i32, signalled: &BTreeSe
 struct Process {
     parent: i32,
     is_first_of_namespace: bool,
-    /// It handles the signal, waits for it, ignores it on purpose, or the kernel does not say.
+    /// The process handles the signal, waits for it or ignores it on purpose; or the kernel does not say.
     hears: bool,
 }
 

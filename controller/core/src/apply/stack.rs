@@ -147,7 +147,7 @@ fn redeploy(
 ) -> Result<(), Refusal> {
     let after = stack.revisions.last().map_or(0, |last| last.number);
     let current = stack.revisions.iter_mut().rfind(|revision| revision.state == StackState::Deployed);
-    let Some(current) = current.filter(|_| stack.rollout.is_none()) else {
+    let (Some(current), None) = (current, &stack.rollout) else {
         return Err(Refusal::NotFound { object: format!("finished deploy of stack {}", stack.name) });
     };
 

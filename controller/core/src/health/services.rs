@@ -432,7 +432,11 @@ fn check_update(report: &mut Report<'_>, service: &Service) {
 
 fn check_stacks(report: &mut Report<'_>) {
     for stack in report.state.stacks() {
-        let Some(last) = stack.revisions.last().filter(|_| !stack.is_redeployed()) else { continue };
+        let Some(last) = stack.revisions.last() else { continue };
+        if stack.is_redeployed() {
+            continue;
+        }
+
         let name = &stack.name;
         let finding = |outcome: &str| Finding {
             summary: format!("the deploy of stack {name} {outcome}: {}", last.message),

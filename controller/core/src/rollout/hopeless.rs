@@ -84,7 +84,10 @@ fn ready_since(state: &State, wanted: &StackService) -> Option<Timestamp> {
             times.push(task.since);
         } else if task.is_wanted() {
             let is_checked = service.spec.has_health_check() && task.missing_check_program.is_empty();
-            times.push(task.running_since.filter(|_| is_checked && !service.spec.mode.is_job())?);
+            if !is_checked || service.spec.mode.is_job() {
+                return None;
+            }
+            times.push(task.running_since?);
         }
     }
     times.into_iter().max()

@@ -21,9 +21,9 @@ use crate::{Context, variables};
 
 /// How often a change is made anew because somebody else's came first.
 const ATTEMPTS: usize = 20;
-/// Of one set.
+/// The most variables in one set.
 const MAX_VARIABLES: usize = 2_000;
-/// Of all names and values of one set.
+/// The most bytes of all names and values in one set.
 const MAX_BYTES: usize = 256 << 10;
 
 #[tonic::async_trait]
@@ -100,7 +100,9 @@ fn next_version(
     request: &v1::ChangeVariablesRequest,
 ) -> Result<Option<Version>, ApiError> {
     let state = context.store.state();
-    if let Some(preview) = state.preview(&owner.stack).filter(|_| state.is_preview(&owner.stack)) {
+    if state.is_preview(&owner.stack)
+        && let Some(preview) = state.preview(&owner.stack)
+    {
         let stack = &owner.stack;
         let of = &preview.of;
         return Err(ApiError::Precondition(format!(
@@ -235,7 +237,7 @@ fn shown(context: &Context, owner: &Owner) -> Result<v1::StackVariables, ApiErro
     let last = newest(&state, owner);
     let values = variables::open_version(&context.ca, owner, last)?;
 
-    let stack = state.stack(&owner.stack).filter(|_| !owner.of_previews);
+    let stack = if owner.of_previews { None } else { state.stack(&owner.stack) };
     let running = stack.and_then(|stack| stack.running_revision()?.variables.as_ref());
     let versions = state.variables(owner).map_or(&[][..], |variables| &variables.versions);
     let deployed =

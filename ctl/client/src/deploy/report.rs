@@ -25,7 +25,7 @@ pub struct Report {
     pub warnings: Vec<String>,
 }
 
-/// It is empty if the tasks cannot be read.
+/// Describes a revision that is deployed. The report is empty if the tasks cannot be read.
 pub async fn report(target: &Target, stack: &Stack, revision: u64) -> Report {
     let mut report = Report::default();
     let Some(revision) = stack.revisions.iter().find(|known| known.number == revision) else { return report };
@@ -43,7 +43,7 @@ pub async fn report(target: &Target, stack: &Stack, revision: u64) -> Report {
     report
 }
 
-/// Those that are to keep running.
+/// The services that a revision has created or changed, without jobs.
 pub(super) fn changed_services<'a>(
     stack: &'a Stack,
     revision: &'a StackRevision,

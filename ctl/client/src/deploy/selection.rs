@@ -15,10 +15,12 @@ pub(super) fn apply(
     deployed: &[ServiceSpec],
     options: &Options,
 ) -> Result<(), CommandError> {
-    for service in stack.spec.services.iter_mut().filter(|_| options.starts_stopped) {
+    for service in &mut stack.spec.services {
         let is_stopped =
             |old: &ServiceSpec| old.name == name_of(service) && old.replicas == 0 && old.autoscale.is_none();
-        service.keep_replicas &= !deployed.iter().any(is_stopped);
+        if options.starts_stopped && deployed.iter().any(is_stopped) {
+            service.keep_replicas = false;
+        }
     }
     for (key, replicas) in &options.scale {
         let name = cluster_name(stack, key)?;

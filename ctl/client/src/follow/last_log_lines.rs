@@ -9,11 +9,11 @@ use tokio::task::JoinSet;
 
 use crate::connect::Control;
 
-/// Of each task: an error may be above hundreds of stack frames.
+/// How many lines of each task are read: an error may be above hundreds of stack frames.
 const READ_LINES: u32 = 500;
-/// Of the newest task.
+/// How many lines of the newest task are shown.
 const SHOWN_LINES: usize = 40;
-/// Of the first task, if that ended differently.
+/// How many lines of the first task are shown, if that ended differently.
 const SHOWN_LINES_OF_FIRST: usize = 10;
 /// How many of the newest tasks are read.
 const MAX_TASKS: usize = 16;

@@ -67,7 +67,8 @@ pub async fn stack_name(target: &Target, options: &Options) -> Result<String, Co
     };
     // Its files may have other names, which only the cluster knows.
     let name = repository_root(&options.working_dir).map(compose::name_of_directory);
-    if let Some(name) = name.filter(|_| options.files.is_empty())
+    if options.files.is_empty()
+        && let Some(name) = name
         && let Ok(cluster) = target.cluster().await
         && followed(&cluster, &name).await.is_some()
     {
@@ -118,7 +119,9 @@ pub async fn load_for_deploy(target: &Target, mut options: Options, by: By) -> R
     options.project_name = Some(name);
 
     let project = Project::load(&options)?;
-    if let Some(variables) = variables.filter(|_| by == By::Hand) {
+    if by == By::Hand
+        && let Some(variables) = variables
+    {
         of_cluster.risks.extend(other_files(&project, &options, &variables.compose_files));
         of_cluster.warnings.extend(ignored_edits(&project, &options, &variables).await);
     }

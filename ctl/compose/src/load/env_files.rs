@@ -130,7 +130,9 @@ fn own_values(service: &Node, key: &str) -> Variables {
 
 fn add(service: &mut Node, key: &str, mut found: Found) {
     for (name, at) in found.positions {
-        if let Some(value) = found.values.remove(&name).filter(|_| service.find(&[key, &name]).is_none()) {
+        if let Some(value) = found.values.remove(&name)
+            && service.find(&[key, &name]).is_none()
+        {
             service.insert_below(key, &name, Node::new(at, value));
         }
     }

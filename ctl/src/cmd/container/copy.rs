@@ -35,7 +35,7 @@ pub struct Args {
     /// Do not print progress or a summary
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Of a service, use the task in this slot (default: the first that runs)
+    /// Use this replica of a service (default: the first that runs)
     #[arg(long, value_name = "SLOT")]
     index: Option<u32>,
     /// Copy from CONTAINER:PATH, SERVICE:PATH, a local path, or - for a tar archive on standard input

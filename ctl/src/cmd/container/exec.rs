@@ -41,7 +41,7 @@ pub struct Args {
     /// Allocate no pseudo-terminal. For a service, -i and on a terminal also -t are the default
     #[arg(long, short = 'T', alias = "no-TTY", conflicts_with = "tty")]
     no_tty: bool,
-    /// Of a service, use the task in this slot (default: the first that runs)
+    /// Use this replica of a service (default: the first that runs)
     #[arg(long, value_name = "SLOT")]
     index: Option<u32>,
     /// Run the command in the background and print its exec ID

@@ -24,7 +24,7 @@ pub struct Args {
     /// Local address to listen on
     #[arg(long, default_value = "127.0.0.1")]
     address: std::net::IpAddr,
-    /// Of a service, use the task in this slot (default: the first that runs)
+    /// Use this replica of a service (default: the first that runs)
     #[arg(long, value_name = "SLOT")]
     index: Option<u32>,
     /// Container name or ID, a service, or a task name such as web.1

@@ -127,9 +127,10 @@ async fn advise_scaling(
     names: &[String],
     replicas: u32,
 ) -> CommandError {
-    let Some(name) = names.first().filter(|_| error.kind == Kind::NotFound || error.is_no_agent()) else {
+    if error.kind != Kind::NotFound && !error.is_no_agent() {
         return error;
-    };
+    }
+    let Some(name) = names.first() else { return error };
     let Ok(Meaning::Service(service)) = folder::meaning(global, name).await else { return error };
 
     let service = folder::name_of(&service);

@@ -129,7 +129,7 @@ fn request(args: Args, base: FollowBranchRequest) -> Result<FollowBranchRequest,
         })
     };
 
-    let mut previews = base.previews.filter(|_| !args.no_previews);
+    let mut previews = if args.no_previews { None } else { base.previews };
     if args.preview {
         let base = previews.unwrap_or_default();
         previews = Some(PullRequestPreviews {

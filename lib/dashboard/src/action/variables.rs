@@ -47,7 +47,7 @@ fn name_fields(view: &View) -> Html {
     }
 }
 
-/// It has no name, so that neither the script nor the browser can put it into an address.
+/// The field has no name, so that neither the script nor the browser can put it into an address.
 fn value_field(shown: &str) -> Html {
     html! { label { "Value" textarea #secret.mono rows="2" autocomplete="off" autocapitalize="off" spellcheck="false" { (shown) } } }
 }

@@ -47,7 +47,7 @@ fn outcome(revision: &StackRevision) -> Badge {
 /// The worst of its services and its last deploy, unless a later one has found nothing to change.
 fn state(view: &View, stack: &Stack) -> Badge {
     let services = stack.services.iter().map(|service| services::state(view, service));
-    let last = stack.revisions.last().filter(|_| !stack.is_redeployed);
+    let last = if stack.is_redeployed { None } else { stack.revisions.last() };
 
     services.chain(last.map(outcome)).max().unwrap_or_else(|| Tone::Idle.badge("empty"))
 }

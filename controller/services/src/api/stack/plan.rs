@@ -48,7 +48,10 @@ pub(super) struct Plan {
 impl Plan {
     /// For a stack that is as wanted: the deploy is recorded if it ends a failure, or brings another commit or other variables.
     pub(super) fn redeploy(&self, state: &State) -> Option<Command> {
-        let stack = state.stack(&self.stack).filter(|_| state.records(generation::VARIABLES))?;
+        if !state.records(generation::VARIABLES) {
+            return None;
+        }
+        let stack = state.stack(&self.stack)?;
         let current = stack.current()?;
         let StackRevision { commit, variables, started_at: at, .. } = self.revision.clone();
 
@@ -68,10 +71,10 @@ impl Plan {
 
     /// Whether a service that this plan removes writes to a volume or a path of a node.
     pub(super) fn removes_writer(&self, state: &State, difference: &Difference) -> bool {
-        let is_removed = difference.kind == "service" && difference.action == Action::Remove;
-        let Some(service) = state.service_by_name(&difference.name).filter(|_| is_removed) else {
+        if difference.kind != "service" || difference.action != Action::Remove {
             return false;
-        };
+        }
+        let Some(service) = state.service_by_name(&difference.name) else { return false };
         if self.before.service(&difference.name).is_some_and(StackService::is_pre_start) {
             return false;
         }
