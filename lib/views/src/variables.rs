@@ -11,7 +11,7 @@ pub fn in_words(changes: &[String]) -> String {
         let names: Vec<&str> = changes.iter().filter_map(|change| change.strip_prefix(mark)).collect();
         match names.split_at_checked(MAX_NAMES) {
             Some((listed, more)) if !more.is_empty() => {
-                parts.push(format!("{verb} {} and {} more", listed.join(", "), more.len()))
+                parts.push(format!("{verb} {} and {} more", listed.join(", "), more.len()));
             }
             _ if names.is_empty() => {}
             _ => parts.push(format!("{verb} {}", names.join(", "))),
