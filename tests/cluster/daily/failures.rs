@@ -89,7 +89,7 @@ fn the_log_of_a_failure_does_not_wait_for_a_slow_rollback() {
         app.compose(&format!("services:\n  web: {{<<: *task, {check}, command: [sh, -c, 'echo wrong password; exit 1']}}\nvolumes: {{data: {{}}}}"));
         let (_deploy, screen) = app.watch("up -d");
         wait::until("the log is shown", TIMEOUT, || screen.shows("wrong password", 0));
-        assert_has(&app.said("stack ls"), "rolling back");
+        assert!(screen.shows("rolling back", 0).is_ok() && screen.shows("was rolled back", 0).is_err());
     });
 }
 
