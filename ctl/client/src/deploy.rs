@@ -158,8 +158,8 @@ pub async fn own_deploy(client: &Client, stack: &str) -> Result<Option<OwnDeploy
     }
     let Some(revision) = stack.revisions.last() else { return Ok(None) };
 
-    let is_stuck = revision.state() == State::RollingBack
-        || rollout::failing_services(&stack, revision).next().is_some();
+    let is_stuck =
+        rollout::has_failed(&stack, revision) || rollout::failing_services(&stack, revision).next().is_some();
     Ok(Some(OwnDeploy { progress: stack.progress.clone(), is_stuck }))
 }
 

@@ -133,6 +133,7 @@ fn what_people_type_after_docker_compose_is_understood() {
         "-p shop cp web:/a .",
         "-p shop config --services",
         "-p shop env set A=1",
+        "-f a.yaml stack cancel",
     ] {
         let words: Vec<_> = format!("ctl {line}").split(' ').map(Into::into).collect();
         let (cli, _) = super::read(&words).unwrap_or_else(|error| panic!("{line}: {error}"));

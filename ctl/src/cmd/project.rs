@@ -72,6 +72,9 @@ enum Command {
     /// The same as `ctl env`, so that options which choose the project can come first there too
     #[command(hide = true)]
     Env(env::Args),
+    /// The same for `ctl stack`
+    #[command(hide = true, subcommand)]
+    Stack(stack::Command),
     /// List stacks
     Ls(stack::list::LsArgs),
 }
@@ -118,6 +121,7 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
         }
         Command::Config(args) => stack::project::print(global, args).await,
         Command::Env(args) => Box::pin(env::run(global, args)).await,
+        Command::Stack(command) => Box::pin(stack::run(global, command)).await,
         Command::Ls(args) => stack::list::stacks(global, args).await,
     }
 }

@@ -75,7 +75,7 @@ impl Report {
         let stop_ms = old.state_since_ms.saturating_sub(old.stop_requested_ms);
         if old.exit_code == Some(KILLED) && stop_ms >= MIN_KILL_MS {
             self.warnings.push(format!(
-                "{name} did not end at its stop signal, and was killed after {}; have it handle SIGTERM, or add  init: true",
+                "{name} did not end at its stop signal, and was killed after {}; have its program end at that signal, or add  init: true",
                 seconds(stop_ms)
             ));
         }
@@ -88,17 +88,23 @@ impl Report {
     }
 }
 
-/// `None` for a service that nobody outside reaches.
+/// `None` for a service that has neither an address nor data, and so probably no clients.
 fn pause(name: &str, spec: &ServiceSpec, stop_ms: u64, start_ms: u64) -> Option<String> {
+    let mounts = spec.options.iter().flat_map(|options| options.mounts.iter().cloned());
+    let has_data = mounts.flat_map(Mount::try_from).any(|mount| mount.writes_data());
+
     let total = seconds(stop_ms + start_ms);
     let what = match (spec.routes.is_empty(), spec.ports.is_empty()) {
         (false, _) => format!("requests to {name} waited up to {total}"),
         (true, false) => format!("the ports of {name} were closed for at least {total}"),
+        (true, true) if has_data => {
+            return Some(format!(
+                "{name} was down for at least {total}; requests that needed it may have failed"
+            ));
+        }
         (true, true) => return None,
     };
 
-    let mounts = spec.options.iter().flat_map(|options| options.mounts.iter().cloned());
-    let has_data = mounts.flat_map(Mount::try_from).any(|mount| mount.writes_data());
     let starts_first = spec.update.is_some_and(|update| update.order() == Order::StartFirst);
     let may_overlap = spec.options.as_ref().is_some_and(|options| options.allow_overlap);
 

@@ -204,7 +204,7 @@ impl Rollout {
 }
 
 /// A service whose update fails rolls back by itself, and only then does the revision fail.
-fn has_failed(stack: &Stack, revision: &StackRevision) -> bool {
+pub(super) fn has_failed(stack: &Stack, revision: &StackRevision) -> bool {
     let mut updates = stack.services.iter().flat_map(|service| &service.update_status);
 
     matches!(revision.state(), State::RollingBack | State::RolledBack | State::Failed)

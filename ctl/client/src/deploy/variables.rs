@@ -27,16 +27,25 @@ pub(super) fn uses(project: &Project, stack: &Translated) -> Option<VariableUses
 /// A program that reads its own `.env` does not see the stack's variables in it.
 pub(super) fn mounted_file_warnings(project: &Project, stack: &Translated) -> Vec<String> {
     let dot_env = project.files.directory().join(".env");
-    let mounts =
-        stack.project_mounts.iter().filter(|mount| dot_env.starts_with(&mount.source) && dot_env.exists());
+    if !project.of_cluster.variables.contains_key("") || !dot_env.exists() {
+        return Vec::new();
+    }
 
-    let warning = |mount: &compose::ProjectMount| {
-        format!(
-            "{}: the mounted .env does not have the stack's variables; add `env_file: .env` to the service",
-            mount.position
-        )
-    };
-    if project.of_cluster.variables.contains_key("") { mounts.map(warning).collect() } else { Vec::new() }
+    let mut warnings = Vec::new();
+    for mount in stack.project_mounts.iter().filter(|mount| dot_env.starts_with(&mount.source)) {
+        let mut uses = project.files.variable_uses().services.iter();
+        let used = uses.find(|used| stack.names.get(&used.service) == Some(&mount.service));
+
+        if !used.is_some_and(|used| used.env_files.iter().any(|read| read.file.is_empty())) {
+            let advice = "add `env_file: .env` to the service";
+            warnings.push(format!(
+                "{}: the mounted .env does not have the stack's variables; {advice}",
+                mount.position
+            ));
+        }
+    }
+    warnings.dedup();
+    warnings
 }
 
 pub(super) fn specs(stack: &Translated) -> impl Iterator<Item = &ServiceSpec> {

@@ -136,7 +136,7 @@ pub(super) async fn wait<T>(
         outcome = waiting(&mut show) => outcome,
         _ = tokio::signal::ctrl_c() => Err(
             CommandError::new(Kind::NotConverged, format!("stopped waiting; the change of {stack} continues"))
-                .hint(format!("to roll a deploy back:  ctl stack cancel {stack}")),
+                .hint(format!("unless it is being rolled back already, this does so:  ctl stack cancel {stack}")),
         ),
     };
     bar.clear();
