@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use container_spec::ParseError;
+use parking_lot::Mutex;
 use proto::variables::ByFile;
 use safe_text::escaped;
 
@@ -30,7 +31,7 @@ impl Pipes {
             return bytes(path);
         }
 
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if !known.contains_key(path) {
             known.insert(path.to_owned(), bytes(path)?);
         }

@@ -78,7 +78,7 @@ impl Interpolator<'_> {
                     entries.iter_mut().try_for_each(|entry| self.list_entry(entry))?;
                 }
                 ("pre_start", Value::List(steps)) => {
-                    steps.iter_mut().try_for_each(|step| self.service(step))?
+                    steps.iter_mut().try_for_each(|step| self.service(step))?;
                 }
                 _ => self.all(node, false)?,
             }

@@ -112,7 +112,7 @@ fn production_s_env_file_reaches_staging_neither_in_a_mount_nor_in_an_image() {
         let file = |keys: &str| {
             app.compose(&format!(
                 "services:\n  web: {{<<: *task, environment: ['DB=${{DB_PASSWORD}}'], {keys}}}"
-            ))
+            ));
         };
         app.write(".env", "DB_PASSWORD=of-production\n");
         app.write("Dockerfile", "FROM busybox\nCOPY . /app\n");

@@ -146,7 +146,7 @@ fn is_in_context(build: &Build, file: &Path) -> bool {
     // The Dockerfile's own ignore file replaces that of the context.
     let of_dockerfile = format!("{}.dockerignore", build.dockerfile.as_deref().unwrap_or("Dockerfile"));
     let rules =
-        [&of_dockerfile, ".dockerignore"].iter().find_map(|name| input::read_text(&context.join(name)).ok());
+        [&of_dockerfile, ".dockerignore"].iter().find_map(|name| input::read_text(context.join(name)).ok());
     let path = path.to_string_lossy().replace('\\', "/");
     !Patterns::parse(&rules.unwrap_or_default()).is_ok_and(|ignored| ignored.exclude(&path))
 }

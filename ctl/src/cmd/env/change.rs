@@ -89,7 +89,7 @@ pub(super) async fn set(set: &Set, args: SetArgs) -> Result<(), CommandError> {
             Some(_) => request.set.push(variable),
             None if args.generate => request.generate.push(variable),
             None if args.variables.len() == 1 => {
-                request.set.push(Variable { value: read_value(name)?, ..variable })
+                request.set.push(Variable { value: read_value(name)?, ..variable });
             }
             // Not quoted: it may be the value of the name before it.
             None => {

@@ -216,7 +216,7 @@ pub(super) async fn run(global: &Global, mut args: Args) -> Result<ExitCode, Com
     match &old {
         Some(old) => output::warnings(&Vec::from_iter(dropped_options(old, &request))),
         None if request.files.is_empty() => {
-            output::warnings(&Vec::from_iter(files_deployed_by_hand(global, &stack).await))
+            output::warnings(&Vec::from_iter(files_deployed_by_hand(global, &stack).await));
         }
         None => {}
     }
