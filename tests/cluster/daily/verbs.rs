@@ -178,8 +178,8 @@ fn on_a_host_its_containers_come_first_and_the_output_points_to_the_stack() {
     assert!(out("ps").starts_with("CONTAINER"), "{}", out("ps"));
     assert_has(&programs::said(&run("ps")), "ctl compose ps");
     assert!(run("ps -q").stderr.is_empty());
-    // Scripts ask so whether a container exists.
-    assert_eq!(run("container inspect db").status.code(), Some(3));
+    // Scripts ask so whether a container exists. As in Docker, `db` could be the beginning of an ID.
+    assert_eq!(run("container inspect worker").status.code(), Some(3));
 
     let tasks = dev.running("shop_web");
     assert_eq!(out("restart web"), "web\n");
