@@ -34,9 +34,13 @@ export async function restoreBackup(tab, stack) {
   write("precious");
   await tab.go(`/backups/${stack}_data`);
   await tab.act("Create backup", `backup create --volume ${stack}_data`);
+  // The schedule may make a newer backup at any moment, and that would have the spoilt data.
+  const [newest] = JSON.parse(ctl(`backup ls --volume ${stack}_data -o json`));
   write("spoilt");
+
   await tab.go(`/backups/${stack}_data`);
-  await tab.plan("Restore", `backup restore --volume ${stack}_data`);
+  await tab.find(`tr:has-text("${newest.id}") button`, "Restore").click();
+  await tab.sees("#action .command", `backup restore --volume ${stack}_data ${newest.id}`);
   await tab.sees(".plan", `The tasks of ${stack}_db stop`);
   await tab.audit();
   await tab.confirm();
