@@ -159,6 +159,8 @@ class Tab {
     const [page] = await Promise.all([this.page.context().waitForEvent("page"), this.page.click("#confirm")]);
     const terminal = new Tab(page);
     await terminal.sees("h1");
+    // The heading shows while the browser still waits for the terminal's style sheet.
+    await page.waitForLoadState();
     assert.equal(await page.locator("#terminal").count(), 1, "run tests/browser/install, and build again");
     await terminal.sees("#terminal", "#");
     await page.keyboard.type("echo answer $((6 * 7))\n");
