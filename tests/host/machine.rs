@@ -225,7 +225,10 @@ pub(crate) fn pack_release(formats: &str, dist: &Path) {
     }
     let mut pack = Command::new(root().join("packaging/pack"));
     pack.arg(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)).arg(stripped.path()).arg(dist);
-    programs::succeed(pack.env("FORMATS", formats).env("PROFILE", "dev"));
+
+    // Not `programs::succeed`: with a small share of a core, compressing takes longer than that waits.
+    let status = pack.env("FORMATS", formats).env("PROFILE", "dev").status();
+    assert!(status.expect("the script starts").success(), "{pack:?}");
 }
 
 impl Drop for Machine {

@@ -166,21 +166,24 @@ async fn call(channel: Channel, rpc: &Rpc, message: Vec<u8>) -> Outcome {
     Outcome { code: status.code(), said }
 }
 
-/// The outcomes of all requests of one user, by call.
-async fn call_all(address: &str, bundle: &Path, planted: &Planted) -> BTreeMap<&'static str, Vec<Outcome>> {
+async fn connect(address: &str, bundle: &Path) -> Channel {
     let [root, cert, key] =
         ["root.pem", "cert.pem", "key.pem"].map(|name| std::fs::read(bundle.join(name)).unwrap());
     let tls = ClientTlsConfig::new()
         .domain_name("controller.roadstead")
         .ca_certificate(Certificate::from_pem(root))
         .identity(Identity::from_pem(cert, key));
-    let channel = Endpoint::from_shared(format!("https://{address}"))
+    Endpoint::from_shared(format!("https://{address}"))
         .unwrap()
         .tls_config(tls)
         .unwrap()
         .connect()
         .await
-        .unwrap();
+        .unwrap()
+}
+
+/// The outcomes of all requests of one user, by call.
+async fn call_all(channel: Channel, planted: &Planted) -> BTreeMap<&'static str, Vec<Outcome>> {
     let pool = DescriptorPool::decode(proto::reflection::DESCRIPTORS).unwrap();
     let calls = RPCS.iter().map(async |rpc| {
         let requests =
@@ -239,8 +242,13 @@ fn no_call_changes_or_shows_another_teams_objects() {
         let users = ["team", "viewer", "stack-viewer", "removed"];
         let calling = shell.host.spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-            let bundles = Vec::from_iter(users.into_iter().chain(["env"]).map(|user| root.join(user)));
-            let calls = bundles.iter().map(|bundle| call_all(&address, bundle, &planted));
+
+            // All connect first: making one user's requests can keep this thread from another's handshake until it times out.
+            let mut calls = Vec::new();
+            for user in users.into_iter().chain(["env"]) {
+                let channel = runtime.block_on(connect(&address, &root.join(user)));
+                calls.push(call_all(channel, &planted));
+            }
             runtime.block_on(futures::future::join_all(calls))
         });
         let mut results = calling.join().unwrap();
