@@ -128,7 +128,7 @@ fn add_down(report: &mut Report<'_>, node: &Node) {
         .as_ref()
         .is_none_or(|other| !other.is_later && !other.nodes.contains(&node.id))
     {
-        summary += "; if its host is lost for good, replace it";
+        summary += "; start its host or its agent again, or if the host is lost for good, replace it";
         command = crate::recovery::hosts::replace_command(node);
     }
 

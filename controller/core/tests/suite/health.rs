@@ -132,7 +132,8 @@ fn a_lost_node_is_one_message_whoever_leads_and_a_short_absence_is_none() {
     cluster.connect("n2", false);
     assert_eq!(messages(&mut cluster, 30), [""; 0]);
     assert_eq!(found(&cluster), ["critical node-down n2", "warning replicas a", "warning replicas b"]);
-    let summary = "node n2 is down: it sends no heartbeat; replicas of a, b wait for it; if its host is lost for good, replace it";
+    let summary = "node n2 is down: it sends no heartbeat; replicas of a, b wait for it; start its host or its agent again, or if \
+                   the host is lost for good, replace it";
     assert_eq!(messages(&mut cluster, 70), [format!("+{summary}")]);
     assert_eq!(messages(&mut cluster, 70), [""; 0]);
     cluster.connect("n2", true);
