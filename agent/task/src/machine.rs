@@ -26,7 +26,7 @@ use crate::ports::Ports;
 use crate::status::Status;
 
 /// Between two reports of what a starting task's health check says.
-const HEALTH_REPORT_INTERVAL_MS: u64 = 10_000;
+const HEALTH_REPORT_INTERVAL_MS: u64 = 3_000;
 /// Characters of a check's output in the status of a task that has never been healthy.
 const MAX_CHECK_OUTPUT: usize = 300;
 

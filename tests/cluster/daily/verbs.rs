@@ -42,6 +42,8 @@ fn the_verbs_take_the_names_of_the_file_from_a_laptop() {
         }
         assert_has(&app.ctl("logs db"), "db has started");
         assert_has(&app.fails("logs wbe", 3), "its services: db, web");
+        let outside_the_folder = programs::said(&app.laptop.try_ctl(&["logs", "app_wbe"]));
+        assert_has(&outside_the_folder, "the cluster has no service \"app_wbe\"");
 
         // A pipe arrives without -i, as in Compose.
         assert!(app.piped("a dump", "exec -T db tee /data/dump").status.success());

@@ -122,6 +122,14 @@ fn pause(name: &str, spec: &ServiceSpec, stop_ms: u64, start_ms: u64) -> Option<
         seconds(stop_ms),
         seconds(start_ms)
     );
+
+    // Without a route or a check, a task counts as started before its program listens.
+    let has_check = spec.options.as_ref().is_some_and(|options| options.health.is_some());
+    if spec.routes.is_empty() && !has_check {
+        text += ", and then until its program listened";
+        lines.push("healthcheck: {test: COMMAND}    # unless its image has one");
+    }
+
     if !lines.is_empty() {
         let condition = if has_data || starts_first { "use its volumes" } else { "run" };
         text += &format!("\n  to end that, if two versions may {condition} at once, add to the service:");
@@ -164,6 +172,15 @@ mod tests {
         );
         assert!(report.pauses[0].ends_with("deploy: {update_config: {order: start-first}}"));
         assert!(report.warnings[0].contains("killed after 10.0 s"));
+    }
+
+    #[test]
+    fn a_port_without_a_health_check_stays_closed_until_its_program_listens() {
+        let spec = ServiceSpec { ports: vec![proto::v1::PublishedPort::default()], ..ServiceSpec::default() };
+        let pause = &report_of(&spec, 2_000, 2_400).pauses[0];
+
+        assert!(pause.contains("0.4 s for the new one to start, and then until its program listened"));
+        assert!(pause.contains("order: start-first") && pause.contains("healthcheck:"));
     }
 
     #[test]

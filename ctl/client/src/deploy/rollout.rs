@@ -22,7 +22,7 @@ use crate::view::is_job;
 /// An excerpt of so many lines may have left something out.
 const LONG_LOG_LINES: usize = 4;
 /// The log of a failure goes into the error, unless the rollback takes longer than this.
-const MAX_LOG_DELAY: Duration = Duration::from_secs(3);
+const MAX_LOG_DELAY: Duration = Duration::from_millis(500);
 
 /// A change of a stack that the controllers have started.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Finding the task that is meant: `web.1` names slot 1 of service web, wherever it runs, and `web` one of its tasks. The
 //! command then goes to that task's node, through a controller.
 
+use ctl_client::Target;
 use proto::v1::{ListServicesRequest, ListTasksRequest, Service, Task, TaskState};
 use tonic::Code;
 
@@ -85,6 +86,12 @@ pub(super) async fn task(
     }
     if task.is_none() {
         task = task_by_container_name(global, name).await?;
+    }
+    if task.is_none() && !folder::has_host(global).await && Target::from(global).has_cluster() {
+        let message = format!("the cluster has no service {name:?}, and this machine runs no containers");
+        return Err(CommandError::new(Kind::Environment, message)
+            .hint("list the services:  ctl service ls")
+            .hint("for a container of a node, add --node NAME"));
     }
 
     Ok(Located { global: lead_to(global, task, name)?, named })
