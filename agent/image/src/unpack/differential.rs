@@ -229,7 +229,7 @@ pub(crate) fn compare(archives: &[Vec<u8>]) -> (usize, Vec<Difference>) {
                     let is_beyond = is_beyond_busybox(bytes) || listing.lines.iter().any(Line::breaks);
                     !(is_beyond || has_odd_sizes(bytes))
                 }
-                "GNU tar" => !has_odd_sizes(bytes),
+                "GNU tar" => !(has_odd_sizes(bytes) || has_blanks_behind_nul(bytes)),
                 "libarchive" => !has_sized_link_of_unknown_version(bytes),
                 _ => true,
             };
@@ -248,6 +248,14 @@ fn has_odd_sizes(archive: &[u8]) -> bool {
     let has = |text: &[u8]| archive.windows(text.len()).any(|part| part == text);
     let has_record = has(b" size=");
     has(b" GNU.sparse.") || archive.chunks(512).filter(has_no_data).any(|block| has_record || has_size(block))
+}
+
+/// Whether a number is one NUL and then blanks. That is -1 to GNU tar, and 0 to Docker and the others.
+fn has_blanks_behind_nul(archive: &[u8]) -> bool {
+    let is_so = |field: &[u8]| matches!(field, [0, rest @ ..] if rest.iter().all(|byte| *byte == b' '));
+    let numbers = [100..108, 108..116, 116..124, 124..136, 136..148, 329..337, 337..345];
+
+    archive.chunks(512).any(|block| numbers.iter().any(|range| block.get(range.clone()).is_some_and(is_so)))
 }
 
 fn has_size(header: &[u8]) -> bool {
