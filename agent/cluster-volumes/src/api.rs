@@ -4,13 +4,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use agent_base::now_ms;
-use agent_engine::storage::{Error, image, restic, rsync};
+use agent_engine::storage::{Error, restic, rsync};
 use agent_engine::volume::{Role, Stored};
 use data_gate::{Command, Permit, node};
 use proto::v1::volume_data_server::VolumeData;
 use proto::{Reply, Responses, v1};
 use tonic::{Request, Response, Status};
 
+use super::freeze::{self, Purpose};
 use super::{Assigned, ClusterVolumes, Fault, room, snapshot_name};
 
 /// How long the changes of a volume are watched, to tell how much would be left for the pause.
@@ -21,8 +22,6 @@ const BUSY_FILES_MS: u64 = 60_000;
 const BYTES_PER_SECOND: u64 = 100 << 20;
 /// The assumed duration of a move's last pass without any data.
 const FIXED_PAUSE_MS: u64 = 500;
-const MAX_SNAPSHOTS: usize = 100;
-const MAX_LABEL_BYTES: usize = 100;
 
 fn mebibytes(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))
@@ -44,7 +43,7 @@ impl ClusterVolumes {
         }
 
         let way_on = if assigned.size_bytes == 0 {
-            "give it a size in its driver_opts first"
+            &format!("give it a size with: ctl volume convert {name}{}", freeze::size_option(&stored).await)
         } else {
             "its size takes effect when its tasks are replaced, as by `ctl service update --force SERVICE`"
         };
@@ -63,21 +62,15 @@ impl ClusterVolumes {
         if size == 0 {
             return Ok(());
         }
-        image::check_host()?;
+
+        let filesystem = self.choose_filesystem(size, None)?;
         let stored = self.store().stored(&request.name);
         if let Some(stored) = stored.as_ref().filter(|stored| !stored.is_image) {
-            let used = self.directory(stored.data.clone()).bytes_changed_since(0).await?;
-            if used > size / 10 * 9 {
-                return Err(Fault::refused(format!(
-                    "its {} of data do not fit into {}",
-                    mebibytes(used),
-                    mebibytes(size)
-                )));
-            }
+            self.check_fits(stored, size).await?;
         }
 
         let has = stored.and_then(|stored| stored.image.size());
-        self.check_room_for_image(&request.name, room::needs_of_image(has, size))
+        self.check_room_for_image(&request.name, room::needs_of_image(filesystem, has, size))
     }
 
     async fn plan_move(&self, name: &str) -> Result<v1::PlanVolumeMoveResponse, Fault> {
@@ -85,15 +78,17 @@ impl ClusterVolumes {
             .store()
             .stored(name)
             .ok_or_else(|| Fault::NotFound(format!("this node has no volume {name}")))?;
+        let has_snapshots = stored.can_have_snapshots();
+
         let (bytes, paused_bytes) = if stored.is_image {
             let (assigned, _) = self.held(name).await?;
             let image = &stored.image;
             let mut last = self.0.snapshots.lock().await;
             let names = [(); 2].map(|()| Self::next_snapshot(&mut last, &[], assigned.epoch, ""));
-            image.snapshot(&names[0]).await?;
+            self.take_snapshots(&[&stored], &names[0], Purpose::Copy).await?;
             tokio::time::sleep(SAMPLE).await;
-            image.snapshot(&names[1]).await?;
-            let changed = image.difference(&names[1], Some(&names[0])).await?;
+            self.take_snapshots(&[&stored], &names[1], Purpose::Copy).await?;
+            let changed = stored.snapshots().difference(&names[1], Some(&names[0])).await?;
             if let Some(permit) =
                 node::outdated_snapshot(node::Snapshot { is_of_user: false, is_needed: false })
             {
@@ -110,6 +105,7 @@ impl ClusterVolumes {
         Ok(v1::PlanVolumeMoveResponse {
             bytes,
             paused_bytes,
+            has_snapshots,
             pause_ms: FIXED_PAUSE_MS + paused_bytes * 1000 / BYTES_PER_SECOND,
         })
     }
@@ -125,37 +121,6 @@ impl ClusterVolumes {
             )));
         }
         self.using(&assigned, self.grow_image(&stored, size)).await
-    }
-
-    async fn snapshot(&self, volume: &str, label: String) -> Result<String, Fault> {
-        let (assigned, stored) = self.held_image(volume).await?;
-        let label = match label.is_empty() {
-            true => jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S").to_string(),
-            false => label,
-        };
-        if !container_spec::mount::is_volume_name(&label) || label.len() > MAX_LABEL_BYTES {
-            return Err(Fault::refused(format!(
-                "a snapshot's name has 1 to {MAX_LABEL_BYTES} letters, digits, '_', '.' and '-'"
-            )));
-        }
-        let mut last = self.0.snapshots.lock().await;
-        let all = stored.image.snapshots().await?;
-        let labels: Vec<&str> = all.iter().filter_map(|name| snapshot_name::label(name)).collect();
-        if labels.contains(&label.as_str()) {
-            return Err(Fault::refused(format!("volume {volume} already has a snapshot {label}")));
-        }
-        if labels.len() >= MAX_SNAPSHOTS {
-            return Err(Fault::refused(format!(
-                "volume {volume} has {MAX_SNAPSHOTS} snapshots, the maximum; remove some"
-            )));
-        }
-        // It would not be among those that move.
-        if self.store().stored(volume).and_then(|now| now.mark).is_none_or(|mark| mark.role != Role::Live) {
-            return Err(Fault::refused(format!("volume {volume} is being moved; try again in a moment")));
-        }
-        let name = Self::next_snapshot(&mut last, &all, assigned.epoch, &label);
-        stored.image.snapshot(&name).await?;
-        Ok(name)
     }
 }
 
@@ -182,6 +147,13 @@ impl VolumeData for ClusterVolumes {
                 copy_age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
                 received_bytes: known.map_or(0, |known| known.progress.received.load(Ordering::Relaxed)),
                 expected_bytes: known.map_or(0, |known| known.progress.expected.load(Ordering::Relaxed)),
+                filesystem: if stored.is_image {
+                    stored.image.filesystem().to_string()
+                } else {
+                    String::new()
+                },
+                last_freeze_ms: known
+                    .map_or(0, |known| u64::try_from(known.last_freeze.as_millis()).unwrap_or(u64::MAX)),
                 name: stored.config.name,
             })
         };
@@ -223,9 +195,12 @@ impl VolumeData for ClusterVolumes {
         &self,
         request: Request<v1::CreateSnapshotRequest>,
     ) -> Reply<v1::CreateSnapshotResponse> {
-        let v1::CreateSnapshotRequest { volume, name } = request.into_inner();
+        let v1::CreateSnapshotRequest { volume, mut name } = request.into_inner();
+        if name.is_empty() {
+            name = jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S").to_string();
+        }
         Ok(Response::new(v1::CreateSnapshotResponse {
-            snapshot: shown(&self.snapshot(&volume, name).await?),
+            snapshot: shown(&Box::pin(self.snapshot(&volume, &name)).await?),
         }))
     }
 
@@ -234,8 +209,7 @@ impl VolumeData for ClusterVolumes {
         request: Request<v1::ListSnapshotsRequest>,
     ) -> Reply<v1::ListSnapshotsResponse> {
         let (_, stored) = self.held(&request.get_ref().volume).await?;
-        let all =
-            if stored.is_image { stored.image.snapshots().await.map_err(Fault::from)? } else { Vec::new() };
+        let all = stored.snapshots().list().await.map_err(Fault::from)?;
         Ok(Response::new(v1::ListSnapshotsResponse {
             snapshots: all.iter().filter_map(|name| shown(name)).collect(),
         }))
@@ -252,6 +226,7 @@ impl VolumeData for ClusterVolumes {
         #[expect(clippy::disallowed_methods, reason = "RemoveSnapshot names the snapshot")]
         let permit = Permit::for_command(Command::RemoveSnapshot);
         self.store().delete_snapshot(&stored, &snapshot, &label, permit).await.map_err(Fault::from)?;
+        agent_base::problems::clear(&format!("snapshot {volume}@{label}"));
         Ok(Response::new(v1::RemoveSnapshotResponse {}))
     }
 

@@ -1,20 +1,20 @@
-//! Makes backups of the volumes that this node holds: what they read, and when containers are frozen for that.
+//! Makes backups of the volumes that this node holds: their repositories, hooks and reports. [`capture`] decides what is
+//! read, and when containers are frozen for that.
 
+mod capture;
 mod hooks;
 mod schedule;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use agent_engine::storage::Error;
 use agent_engine::storage::restic::{Backup, NewBackup, Repository};
 use agent_engine::volume::Stored;
 use container_spec::mount::lineage::Relation;
-use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1::volume_report::Kind;
 use proto::v1::{AssignedBackup, VolumeAssignment, VolumeReport};
 
+use self::capture::Method;
 pub(crate) use self::schedule::Schedule;
 use super::backup_api::Coordinator;
 use super::controllers::report;
@@ -24,8 +24,6 @@ use super::{Assigned, ClusterVolumes, Fault, old_disk};
 
 /// The containers of a directory stay frozen for at least this long before a store that hangs is given up.
 const MIN_FREEZE_LIMIT: Duration = Duration::from_secs(30);
-/// Directories that are read at a time while their containers are frozen.
-const MAX_PARALLEL: usize = 4;
 
 /// One volume's part in a backup.
 struct Part {
@@ -38,46 +36,11 @@ struct Part {
     new: NewBackup,
     /// The hook `before` has been started, so `after` is owed.
     has_begun: bool,
-    /// It is read from a snapshot. Otherwise its live files are read, the second time while its containers are frozen.
-    has_snapshot: bool,
-    /// Without a snapshot: files that have changed since this time are read again.
-    drafted_at_ms: u64,
+    method: Method,
     /// The backup has all that was written until then.
     captured_at: Instant,
     /// The ID of the finished backup.
     id: String,
-}
-
-impl Part {
-    /// For a volume in an image file: the directory in which its snapshot is `data`.
-    fn snapshot_parent(&self) -> PathBuf {
-        self.stored.image.root().join("backup")
-    }
-
-    /// The directory in which its live files are `data`.
-    fn live_parent(&self) -> PathBuf {
-        if self.stored.is_image { self.stored.image.root() } else { self.stored.dir.clone() }
-    }
-
-    async fn take_snapshot(&self) -> Result<(), Error> {
-        self.stored.image.snapshot_to(&self.snapshot_parent().join("data")).await
-    }
-
-    async fn delete_snapshot(&self) -> Result<(), Error> {
-        self.stored.image.delete_subvolumes(&[self.snapshot_parent().join("data")]).await
-    }
-
-    /// Clears the place for the snapshot. In an image that may have no room for one, it also tries to take one.
-    async fn prepare_snapshot(&self) -> Result<(), Error> {
-        self.stored.image.create_dir(&self.snapshot_parent()).await?;
-        self.delete_snapshot().await?;
-
-        if self.stored.image.is_nearly_full() {
-            self.take_snapshot().await?;
-            self.delete_snapshot().await?;
-        }
-        Ok(())
-    }
 }
 
 /// Tells of a finished backup, or of its failure.
@@ -187,8 +150,7 @@ impl ClusterVolumes {
             earlier,
             new,
             has_begun: false,
-            has_snapshot: false,
-            drafted_at_ms: 0,
+            method: Method::Done,
             captured_at: Instant::now(),
             id: String::new(),
         })
@@ -209,8 +171,8 @@ impl ClusterVolumes {
             }
 
             let mut saved = Box::pin(self.save(parts, coordinator)).await;
-            for part in parts.iter() {
-                saved = saved.and(part.delete_snapshot().await.map_err(Fault::from));
+            for part in parts.iter_mut() {
+                saved = saved.and(part.clean_up().await.map_err(Fault::from));
             }
             saved
         };
@@ -227,7 +189,7 @@ impl ClusterVolumes {
         let is_coordinated = coordinator.is_some();
         let began = Instant::now();
         for part in parts.iter_mut() {
-            let prepared = self.prepare(part).await;
+            let prepared = Box::pin(self.prepare(part)).await;
             // This failure is the volume's own, as when its store is full, so no coordinator reports it.
             if let Err(fault) = &prepared
                 && is_coordinated
@@ -245,87 +207,17 @@ impl ClusterVolumes {
             }
         }
 
-        match parts {
-            // One snapshot is of one instant by itself.
-            [only] if only.has_snapshot && coordinator.is_none() => self.capture(only).await?,
-            _ => self.capture_frozen(parts, coordinator, limit).await?,
-        }
+        Box::pin(self.capture_all(parts, coordinator, limit)).await?;
 
-        for part in parts.iter_mut().filter(|part| part.has_snapshot) {
-            let saved =
-                part.repository.back_up(&part.snapshot_parent(), &part.new).await.map_err(Fault::from);
+        for part in parts.iter_mut() {
+            let saved = Box::pin(part.upload()).await.map_err(Fault::from);
             if let Err(fault) = &saved
                 && is_coordinated
             {
                 self.report(Vec::from_iter(backup_report(&part.assigned, Err(fault)))).await;
             }
-            part.id = saved?;
+            saved?;
         }
-        Ok(())
-    }
-
-    /// Captures all volumes while their containers are frozen, and thaws those once the other nodes have frozen theirs.
-    async fn capture_frozen(
-        &self,
-        parts: &mut [Part],
-        coordinator: Option<&mut Coordinator>,
-        limit: Duration,
-    ) -> Result<(), Fault> {
-        let names: Vec<String> = parts.iter().map(|part| part.stored.config.name.clone()).collect();
-        let captures: Vec<_> = parts.iter_mut().map(|part| self.capture(part)).collect();
-        let captured = futures::stream::iter(captures).buffer_unordered(MAX_PARALLEL).try_collect::<()>();
-        let others_frozen = async {
-            if let Some(coordinator) = coordinator {
-                coordinator.next_step().await?;
-            }
-            Ok(())
-        };
-
-        let limited = Box::pin(async {
-            tokio::time::timeout(limit, futures::future::try_join(captured, others_frozen)).await
-        });
-        match self.while_frozen(&names, limited).await? {
-            Ok(captured) => captured.map(drop),
-            Err(_) => Err(Fault::refused(format!(
-                "its containers were frozen for {limit:?}, and the store was not done"
-            ))),
-        }
-    }
-
-    /// All that can be done while the containers run.
-    async fn prepare(&self, part: &mut Part) -> Result<(), Fault> {
-        if part.stored.is_image {
-            match part.prepare_snapshot().await {
-                Ok(()) => {
-                    part.has_snapshot = true;
-                    return Ok(());
-                }
-                // Its containers have filled even the reserve. The files can still be read where they are.
-                Err(error) if error.is_full() => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-
-        part.drafted_at_ms = self.directory(part.stored.data.clone()).clock_ms().await?;
-        let draft = NewBackup { is_draft: true, ..part.new.clone() };
-        part.new.parent = Some(part.repository.back_up(&part.live_parent(), &draft).await?);
-        Ok(())
-    }
-
-    /// Fixes the state that is backed up: by a snapshot, or else by reading what has changed.
-    async fn capture(&self, part: &mut Part) -> Result<(), Fault> {
-        part.captured_at = Instant::now();
-        if part.has_snapshot {
-            return Ok(part.take_snapshot().await?);
-        }
-
-        match self.directory(part.stored.data.clone()).touch_changed_since(part.drafted_at_ms).await {
-            Ok(()) => {}
-            // Without room to mark the files that have changed, all are read again.
-            Err(error) if error.is_full() => part.new.parent = None,
-            Err(error) => return Err(error.into()),
-        }
-        part.id = part.repository.back_up(&part.live_parent(), &part.new).await?;
         Ok(())
     }
 }

@@ -232,15 +232,37 @@ impl NodeBackups for ClusterVolumes {
     }
 
     async fn stage_volume(&self, request: Request<v1::StageVolumeRequest>) -> Reply<v1::StageVolumeResponse> {
-        let v1::StageVolumeRequest { name, size_bytes, origin, secret } = request.into_inner();
+        let v1::StageVolumeRequest { name, size_bytes, origin, secret, keeps_snapshots, convert_to } =
+            request.into_inner();
+        let size = size_bytes.min(MAX_SIZE);
         self.check_replaceable(&name).await?;
+
+        if !convert_to.is_empty() {
+            let filesystem =
+                convert_to.parse().map_err(|rule| Status::invalid_argument(format!("convert_to: {rule}")))?;
+            let key = Box::pin(self.stage_conversion(&name, filesystem, size)).await?;
+            return Ok(Response::new(v1::StageVolumeResponse { key }));
+        }
+
         let staged = self.stage(&name).await?;
         let stored = &staged.stored;
         let fetch = |data: PathBuf| async move {
-            self.fill_from(&origin.unwrap_or_default(), secret.as_ref(), stored, &data).await
+            let origin = origin.unwrap_or_default();
+            if keeps_snapshots {
+                return Box::pin(self.fill_with_snapshots(&origin, stored, &data)).await;
+            }
+            self.fill_from(&origin, secret.as_ref(), stored, &data).await
         };
-        Box::pin(self.fill(stored, size_bytes.min(MAX_SIZE), fetch)).await?;
+        Box::pin(self.fill(stored, size, fetch)).await?;
         Ok(Response::new(v1::StageVolumeResponse { key: staged.keep().await? }))
+    }
+
+    async fn snapshot_before_deploy(
+        &self,
+        request: Request<v1::SnapshotBeforeDeployRequest>,
+    ) -> Reply<v1::SnapshotBeforeDeployResponse> {
+        let left_out = Box::pin(self.take_snapshot_before_deploy(request.into_inner())).await?;
+        Ok(Response::new(v1::SnapshotBeforeDeployResponse { left_out: left_out.into_iter().collect() }))
     }
 
     async fn back_up_together(

@@ -4,11 +4,14 @@ use std::path::{Path, PathBuf};
 
 use agent_engine::boot_ms;
 use agent_engine::storage::rsync::{self, Mirror};
+use agent_engine::storage::snapshots::Snapshots;
 use agent_engine::storage::{Error, restic, tool};
 use agent_engine::volume::{Origin, Stored};
 use proto::v1::repository_report::Reading;
 use proto::v1::{FileValue, VolumeOrigin};
 
+use super::conversion::copy_snapshots;
+use super::freeze::Purpose;
 use super::holder::too_small;
 use super::room::needs_of_copy;
 use super::{ClusterVolumes, Fault};
@@ -42,6 +45,12 @@ impl Drop for Staged {
     }
 }
 
+/// Whether both are plain directories on a disk with reflinks. No tree can be moved into or out of a project quota.
+fn can_share_blocks(source: &Stored, target: &Stored) -> bool {
+    let is_plain = |it: &Stored| it.image.size().is_none() && !it.config.options.contains_key("size");
+    is_plain(source) && is_plain(target) && source.can_have_snapshots()
+}
+
 impl ClusterVolumes {
     /// An empty entry for a restore of the volume `name`.
     pub(super) async fn stage(&self, name: &str) -> Result<Staged, Fault> {
@@ -63,9 +72,13 @@ impl ClusterVolumes {
     ) -> Result<(), Fault> {
         let mut data = stored.data.clone();
         if size != 0 {
-            self.format(stored, size).await?;
-            stored.image.create_live().await?;
             let name = &stored.config.name;
+            // Data that is to replace a volume gets the file system which that has.
+            let replaced = self.store().staging_of(name).and_then(|(name, _)| self.store().stored(&name));
+            let wish = replaced.filter(|it| it.image.size().is_some()).map(|it| it.image.filesystem());
+
+            self.format(stored, size, wish).await?;
+            stored.image.create_live().await?;
             self.store().switch_to_image(name, self.unfinished(name)?).await?;
             data = stored.image.live();
         }
@@ -96,7 +109,7 @@ impl ClusterVolumes {
     /// Deletes what a failed attempt has written to the image of a new volume.
     async fn empty_new_image(&self, stored: &Stored) -> Result<(), Fault> {
         self.store().delete_live_data(stored, self.unfinished(&stored.config.name)?).await?;
-        stored.image.reclaim().await?;
+        Snapshots::of_image(&stored.image).reclaim().await?;
         Ok(stored.image.create_live().await?)
     }
 
@@ -160,17 +173,34 @@ impl ClusterVolumes {
         target: &Stored,
         data: &Path,
     ) -> Result<(), Fault> {
+        let snapshots = source.snapshots();
+        let shares_blocks = can_share_blocks(source, target);
+
         if !snapshot.is_empty() {
-            let path = source.image.snapshot_path(&self.find_snapshot(source, snapshot).await?);
-            return self.copy_snapshot(&path, target, data).await;
+            let name = self.find_snapshot(source, snapshot).await?;
+            let reading = snapshots.read(&name)?;
+            if shares_blocks {
+                return Ok(reading.clone_into(data).await?);
+            }
+            return self.copy_snapshot(&snapshots.path(&name), target, data).await;
         }
 
-        if source.is_image {
-            let instant = [source.image.root().join(format!("clone-{}", boot_ms()))];
-            source.image.snapshot_to(&instant[0]).await?;
-            let copied = self.copy_snapshot(&instant[0], target, data).await;
-            let deleted = source.image.delete_subvolumes(&instant).await;
+        if snapshots.are_subvolumes() {
+            let name = format!("clone-{}", boot_ms());
+            let parent = snapshots.take_temporary(&name).await?;
+            let copied = self.copy_snapshot(&parent.join("data"), target, data).await;
+            let deleted = snapshots.delete_temporary(&name).await;
             return copied.and(deleted.map_err(Fault::from));
+        }
+
+        let volume = std::slice::from_ref(&source.config.name);
+        if source.can_have_snapshots() {
+            let capture = Box::pin(snapshots.draft_reflinks().await?.capture());
+            let instant = self.while_frozen(volume, Purpose::Clone, capture).await??;
+            if shares_blocks {
+                return Ok(instant.commit(data).await?);
+            }
+            return self.copy_snapshot(&instant.parent().join("data"), target, data).await;
         }
 
         let live = self.directory(source.data.clone());
@@ -178,9 +208,38 @@ impl ClusterVolumes {
             let mut mirror = Mirror::new(data.to_owned());
             mirror.pass(&live, live.clock_ms().await?, false).await?;
             let last_pass = Box::pin(mirror.pass(&live, 0, true));
-            Ok(self.while_frozen(std::slice::from_ref(&source.config.name), last_pass).await??)
+            Ok(self.while_frozen(volume, Purpose::Clone, last_pass).await??)
         };
         self.write_to_volume(target, needs_of_copy(&source.data), copy).await
+    }
+
+    /// As [`ClusterVolumes::fill_from`] for a snapshot, and the new volume also gets all snapshots of the old one if they fit.
+    pub(super) async fn fill_with_snapshots(
+        &self,
+        origin: &VolumeOrigin,
+        stored: &Stored,
+        data: &Path,
+    ) -> Result<(), Fault> {
+        let key = &stored.config.name;
+        let (assigned, source) = self.held(&origin.volume).await?;
+        let name = self.find_snapshot(&source, &origin.snapshot).await?;
+        let target = self.store().stored(key).unwrap_or_else(|| stored.clone());
+
+        if target.is_image || can_share_blocks(&source, &target) {
+            let copy = async { Ok(copy_snapshots(&source.snapshots(), &target.snapshots()).await?) };
+            match self.using(&assigned, copy).await {
+                Ok(()) if target.is_image => {
+                    return Ok(self.store().promote_snapshot(&target, &name, self.unfinished(key)?).await?);
+                }
+                Err(Fault::Storage(error)) if error.is_full() => {
+                    let permit = self.unfinished(key)?;
+                    self.store().prune_snapshots(&target, |_| Some(permit)).await?;
+                    target.snapshots().reclaim().await?;
+                }
+                copied => copied?,
+            }
+        }
+        self.fill_from(origin, None, stored, data).await
     }
 
     async fn copy_snapshot(&self, path: &Path, target: &Stored, data: &Path) -> Result<(), Fault> {

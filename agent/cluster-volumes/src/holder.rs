@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use agent_base::problems;
 use agent_engine::boot_ms;
-use agent_engine::storage::rsync::Mirror;
 use agent_engine::volume::{Mark, Role, Stored, VolumeConfig};
 use agent_task::volume as rules;
 use data_gate::node;
@@ -14,7 +13,7 @@ use proto::v1::{VolumeAssignment, VolumeReport};
 
 use super::backup::Schedule;
 use super::controllers::report;
-use super::{Assigned, ClusterVolumes, Fault, old_disk, snapshot_name};
+use super::{Assigned, ClusterVolumes, Fault, old_disk};
 use crate::round::mark;
 
 /// A volume with more directories, links and empty files is not empty.
@@ -65,13 +64,6 @@ impl ClusterVolumes {
         Ok(store.set_mark(name, Some(mark(assigned, Role::Live))).await?)
     }
 
-    /// The name on the disk of a snapshot that a user took.
-    pub(super) async fn find_snapshot(&self, stored: &Stored, label: &str) -> Result<String, Fault> {
-        let all = if stored.is_image { stored.image.snapshots().await? } else { Vec::new() };
-        let found = all.into_iter().find(|name| snapshot_name::label(name) == Some(label));
-        found.ok_or_else(|| Fault::NotFound(format!("volume {} has no snapshot {label}", stored.config.name)))
-    }
-
     /// Answers when to look again.
     pub(super) async fn hold(
         &self,
@@ -96,6 +88,8 @@ impl ClusterVolumes {
             let converted = self.convert(assigned, &stored, backups).await;
             converted.map_err(|fault| too_small(fault, assigned.size_bytes))?;
         }
+        self.sweep_snapshots(&stored).await;
+
         let is_undescribed = *self.0.knows_disks.borrow()
             && assigned.labels.is_empty()
             && !super::inventory::labels(&stored).is_empty();
@@ -180,22 +174,20 @@ impl ClusterVolumes {
         backups: &mut Schedule,
     ) -> Result<(), Fault> {
         let name = &assigned.name;
-        let source = self.directory(stored.data.clone());
         let converted = async {
             if !stored.is_movable() {
                 return Err(Fault::refused("its data is with a plugin or a device, and cannot get a size"));
             }
-            self.format(stored, assigned.size_bytes).await?;
-            stored.image.create_live().await?;
-            let mut mirror = Mirror::new(stored.image.live());
-            mirror.pass(&source, source.clock_ms().await?, false).await?;
+            self.format(stored, assigned.size_bytes, None).await?;
+            let mut since_ms = 0;
+            self.copy_into_image(stored, stored, &mut since_ms, false).await?;
             self.wait_until_unused(assigned, backups).await;
             self.retire_for_now(name, stored.mark).await?;
 
-            let last_pass = mirror.pass(&source, 0, true).await;
+            let last_pass = self.copy_into_image(stored, stored, &mut since_ms, true).await;
             match node::moved(last_pass.is_ok()) {
                 Some(permit) => Ok(self.store().switch_to_image(name, permit).await?),
-                None => Ok(last_pass?),
+                None => last_pass,
             }
         };
         let is_same = |now: &VolumeAssignment, was: &VolumeAssignment| {

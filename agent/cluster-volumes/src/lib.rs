@@ -15,9 +15,12 @@ mod backup;
 mod backup_api;
 mod container_move;
 mod controllers;
+mod conversion;
 mod copy_age;
+mod deploy_snapshot;
 mod eviction;
 mod fill;
+mod freeze;
 mod holder;
 mod inventory;
 mod lineage;
@@ -29,6 +32,7 @@ mod repository;
 mod room;
 mod round;
 mod serve;
+mod snapshot;
 mod snapshot_name;
 mod trash;
 mod trash_report;
@@ -37,6 +41,7 @@ mod worker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use agent_base::space::NoRoom;
@@ -54,7 +59,7 @@ use data_gate::{Permit, node};
 use parking_lot::Mutex;
 use proto::v1::volume_assignment::Role as AssignedRole;
 use proto::v1::{VolumeAssignment, VolumeAssignments};
-use tokio::sync::{RwLock, Semaphore, watch};
+use tokio::sync::{Notify, RwLock, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -169,6 +174,10 @@ struct Memory {
     progress: Arc<pull::Progress>,
     /// By node, the snapshots that it is fetching or builds on.
     pinned: BTreeMap<String, Vec<String>>,
+    /// How long its writers were last frozen.
+    last_freeze: Duration,
+    /// What a crash has left of its snapshots was deleted.
+    is_swept: bool,
 }
 
 /// The cluster volumes of this node. Clones are the same.
@@ -183,11 +192,17 @@ struct Shared {
     assigned: watch::Sender<Option<BTreeMap<String, Assigned>>>,
     /// Whether the controllers want to hear what this disk has and lacks. Fires with each session.
     knows_disks: watch::Sender<bool>,
+    /// Whether all nodes can copy volumes on XFS, and the controllers record freezes.
+    knows_reflinks: AtomicBool,
     identity: Mutex<Option<watch::Receiver<Arc<Identity>>>>,
     controller: Mutex<Option<Channel>>,
     memory: Mutex<BTreeMap<String, Memory>>,
     /// Held while snapshots are taken and pruned; the time in the last one's name.
     snapshots: tokio::sync::Mutex<u64>,
+    /// Held during a freeze of several volumes. Two of those could wait for each other.
+    freezing: tokio::sync::Mutex<()>,
+    /// Fires when a volume may have got the snapshot of a deploy.
+    new_deploy_snapshot: Notify,
     transfers: Semaphore,
     moves: container_move::Moves,
     /// The repositories whose old backups could not be deleted at the last attempt.
@@ -230,10 +245,13 @@ impl ClusterVolumes {
             fetcher,
             assigned: watch::Sender::default(),
             knows_disks: watch::Sender::default(),
+            knows_reflinks: AtomicBool::default(),
             identity: Mutex::default(),
             controller: Mutex::default(),
             memory: Mutex::default(),
             snapshots: tokio::sync::Mutex::default(),
+            freezing: tokio::sync::Mutex::default(),
+            new_deploy_snapshot: Notify::new(),
             transfers: Semaphore::new(MAX_TRANSFERS),
             moves: container_move::Moves::default(),
             failed_cleanups: Mutex::default(),
@@ -260,6 +278,9 @@ impl ClusterVolumes {
         self.0
             .knows_disks
             .send_if_modified(|known| std::mem::replace(known, told.knows_disks) != *known || is_complete);
+        if !told.volumes.is_empty() {
+            self.0.knows_reflinks.store(told.knows_reflinks, Ordering::Relaxed);
+        }
         self.store()
             .set_services(told.users.into_iter().map(|(name, users)| (name, users.services)).collect());
         let valid =
@@ -271,6 +292,7 @@ impl ClusterVolumes {
 
     /// Finishes what a crash has left, and then keeps a worker for each assigned volume.
     pub async fn run(self, stop: CancellationToken) {
+        storage::instant::unmount_stale(&self.views_dir());
         let all = async {
             tokio::join!(
                 self.keep_workers(),
@@ -279,20 +301,13 @@ impl ClusterVolumes {
                 self.resume_backup_hooks(),
                 self.store().save_services(),
                 self.keep_trash(),
+                self.keep_room_beside_deploy_snapshots(),
                 self.measure_trash(),
                 self.report_trash()
             )
         };
         stop.run_until_cancelled(Box::pin(all)).await;
         self.store().save_trash_ages().await;
-    }
-
-    /// Reads volumes as they are at one instant.
-    async fn while_frozen<T>(&self, volumes: &[String], read: impl Future<Output = T>) -> Result<T, Fault> {
-        let outcome = self.0.engine.while_frozen(volumes, read).await?;
-        outcome.ok_or_else(|| {
-            Fault::interrupted("one of its containers was stopped or sent a signal meanwhile; try again")
-        })
     }
 
     async fn keep_workers(&self) {
@@ -346,6 +361,11 @@ impl ClusterVolumes {
     fn identity(&self) -> Result<Arc<Identity>, Fault> {
         let identity = self.0.identity.lock().as_ref().map(|identity| Arc::clone(&identity.borrow()));
         identity.ok_or_else(|| Fault::interrupted("this node has not joined a cluster"))
+    }
+
+    /// Where backups mount their views of volumes.
+    fn views_dir(&self) -> PathBuf {
+        self.0.engine.config().run_dir.join("backup-views")
     }
 
     fn directory(&self, path: PathBuf) -> Directory {

@@ -68,7 +68,7 @@ impl ClusterVolumes {
         }
 
         self.store().mount_image(&assigned.name).await?;
-        let snapshots = copy.image.snapshots().await?;
+        let snapshots = copy.snapshots().list().await?;
         if newest_automatic(&snapshots).is_some_and(|latest| has_lost_writes(mark, latest, assigned)) {
             self.keep_newer_copy(assigned).await?;
         }
@@ -82,7 +82,7 @@ impl ClusterVolumes {
         let _alone = data.write().await;
 
         let Some(copy) = self.store().stored(name) else { return Ok(()) };
-        let snapshots = copy.image.snapshots().await?;
+        let snapshots = copy.snapshots().list().await?;
         let (Some(latest), Some(mark)) = (newest_automatic(&snapshots), copy.mark) else { return Ok(()) };
 
         if assigned.role() == volume_assignment::Role::Copy {

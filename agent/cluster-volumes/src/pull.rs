@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use agent_engine::storage::rsync::{Mirror, Source};
+use agent_engine::storage::snapshots::Encoding;
 use agent_engine::storage::{Error, large_file, tool};
 use agent_engine::volume::{Mark, Stored, VolumeConfig};
 use agent_identity::peer;
+use container_spec::mount::cluster::Filesystem;
 use disk::Amount;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
@@ -107,6 +109,15 @@ fn spools(dir: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
         .filter_map(|entry| Some((entry.file_name().to_str()?.strip_prefix(SPOOL)?.to_owned(), entry.path())))
 }
 
+/// One snapshot's stream.
+#[derive(Debug, Clone, Copy)]
+struct Stream<'a> {
+    snapshot: &'a str,
+    /// `None`: it has the whole snapshot.
+    parent: Option<&'a str>,
+    encoding: Encoding,
+}
+
 /// Length and checksum of a file; of none, nothing.
 async fn checksum(path: PathBuf) -> (u64, u32) {
     let read = tokio::task::spawn_blocking(move || {
@@ -128,21 +139,33 @@ async fn checksum(path: PathBuf) -> (u64, u32) {
 }
 
 impl Remote {
+    fn request(&self, stream: Stream<'_>) -> SendSnapshotRequest {
+        SendSnapshotRequest {
+            claim: Some(self.claim.clone()),
+            snapshot: stream.snapshot.to_owned(),
+            parent: stream.parent.unwrap_or_default().to_owned(),
+            as_changes: stream.encoding == Encoding::Changes,
+            ..SendSnapshotRequest::default()
+        }
+    }
+
     /// The stream goes through a file, so that a transfer that breaks off goes on where it was.
-    async fn fetch_snapshot(&self, stored: &Stored, snapshot: &str, parent: &str) -> Result<(), Fault> {
-        let spool = stored.dir.join(format!("{SPOOL}{snapshot}+{parent}"));
+    async fn fetch_snapshot(&self, stored: &Stored, stream: Stream<'_>) -> Result<(), Fault> {
+        let Stream { snapshot, parent, encoding } = stream;
+        let spool = stored.dir.join(format!("{SPOOL}{snapshot}+{}", parent.unwrap_or_default()));
         for (_, stale) in spools(&stored.dir).filter(|(_, path)| *path != spool) {
             large_file::delete(&stale).await?;
         }
         if self.claim.final_attempt != 0 && !spool.exists() {
-            match self.pipe_snapshot(stored, snapshot, parent).await {
+            match self.pipe_snapshot(stored, stream).await {
                 Err(Fault::Storage(error)) if error.is_full() => {}
                 other => return other,
             }
         }
-        let mut outcome = self.download(&spool, snapshot, parent).await;
+        let mut outcome = self.download(&spool, stream).await;
         if outcome.is_ok() {
-            outcome = stored.image.receive(snapshot, &spool).await.map_err(Fault::from);
+            outcome =
+                stored.snapshots().receive(snapshot, parent, encoding, &spool).await.map_err(Fault::from);
         }
         if !outcome.as_ref().is_err_and(Fault::is_interruption) {
             // It may never have been created.
@@ -152,15 +175,10 @@ impl Remote {
     }
 
     /// For the last pass, which is small and which stopped tasks wait for: it is applied while it arrives.
-    async fn pipe_snapshot(&self, stored: &Stored, snapshot: &str, parent: &str) -> Result<(), Fault> {
+    async fn pipe_snapshot(&self, stored: &Stored, stream: Stream<'_>) -> Result<(), Fault> {
         let ends = pipe::pipe().and_then(|(writer, reader)| Ok((writer, reader.into_blocking_fd()?)));
         let (mut writer, reader) = ends.map_err(Error::host("create a pipe for", &stored.dir))?;
-        let request = SendSnapshotRequest {
-            claim: Some(self.claim.clone()),
-            snapshot: snapshot.to_owned(),
-            parent: parent.to_owned(),
-            ..SendSnapshotRequest::default()
-        };
+        let request = self.request(stream);
         let download = async move {
             let mut pieces = self.client.clone().send_snapshot(request).await?.into_inner();
             while let Some(piece) = pieces.message().await? {
@@ -172,21 +190,17 @@ impl Remote {
             }
             Ok::<_, Fault>(())
         };
-        let (downloaded, received) = tokio::join!(download, stored.image.receive_from(snapshot, reader));
+
+        let snapshots = stored.snapshots();
+        let receive = snapshots.receive_from(stream.snapshot, stream.parent, stream.encoding, reader);
+        let (downloaded, received) = tokio::join!(download, receive);
         downloaded.and(received.map_err(Fault::from))
     }
 
-    async fn download(&self, spool: &Path, snapshot: &str, parent: &str) -> Result<(), Fault> {
+    async fn download(&self, spool: &Path, stream: Stream<'_>) -> Result<(), Fault> {
         let (offset, crc32) = checksum(spool.to_owned()).await;
         self.progress.received.fetch_add(offset, Ordering::Relaxed);
-        let claim = Some(self.claim.clone());
-        let request = SendSnapshotRequest {
-            claim,
-            snapshot: snapshot.to_owned(),
-            parent: parent.to_owned(),
-            offset,
-            crc32,
-        };
+        let request = SendSnapshotRequest { offset, crc32, ..self.request(stream) };
         let opened = tokio::fs::File::options().create(true).append(true).open(spool).await;
         let mut file = opened.map_err(Error::host("create", spool))?;
         let mut pieces = self.client.clone().send_snapshot(request).await?.into_inner();
@@ -212,22 +226,32 @@ impl Remote {
         if !opened.snapshots.iter().all(|name| snapshot_name::is_valid(name)) || opened.parent.contains('/') {
             return Err(Fault::refused("the other node named an invalid snapshot"));
         }
-        let here = stored.image.snapshots().await?;
+        let here = stored.snapshots().list().await?;
         if opened.snapshots.iter().all(|name| here.contains(name)) {
             // The agent that received the last one may have been killed just before its final sync.
             return Ok(tool::sync(&stored.image.root()).await?);
         }
-        let mut parent = opened.parent.as_str();
+
+        let has_btrfs_there = opened.filesystem.parse().unwrap_or(Filesystem::Btrfs) == Filesystem::Btrfs;
+        let has_btrfs_here = stored.snapshots().are_subvolumes();
+        let encoding = if has_btrfs_there && has_btrfs_here { Encoding::Btrfs } else { Encoding::Changes };
+        if opened.filesystem.is_empty() && !has_btrfs_here {
+            return Err(Fault::refused(
+                "this node has no btrfs, and the other's agent is too old for XFS; upgrade it",
+            ));
+        }
+
+        let mut parent = Some(opened.parent.as_str()).filter(|parent| !parent.is_empty());
         for snapshot in opened.snapshots.iter().filter(|name| !here.contains(name)) {
-            match self.fetch_snapshot(stored, snapshot, parent).await {
+            match self.fetch_snapshot(stored, Stream { snapshot, parent, encoding }).await {
                 // Old versions of btrfs do not find the source of a clone in a snapshot that has come back.
-                Err(Fault::Storage(error @ Error::Tool { .. })) if !parent.is_empty() && !error.is_full() => {
+                Err(Fault::Storage(error @ Error::Tool { .. })) if parent.is_some() && !error.is_full() => {
                     tracing::info!(volume = stored.config.name, %error, "fetching a whole snapshot instead of its difference");
-                    self.fetch_snapshot(stored, snapshot, "").await?;
+                    self.fetch_snapshot(stored, Stream { snapshot, parent: None, encoding }).await?;
                 }
                 other => other?,
             }
-            parent = snapshot;
+            parent = Some(snapshot);
         }
         Ok(())
     }
@@ -259,7 +283,7 @@ impl ClusterVolumes {
         is_final: bool,
     ) -> Result<(), Fault> {
         let fetch = Box::pin(remote.fetch_snapshots(target, opened));
-        let has_all = opened.snapshots.iter().all(|name| target.image.snapshot_path(name).exists());
+        let has_all = opened.snapshots.iter().all(|name| target.snapshots().path(name).exists());
         // The last pass needs no file, and stopped tasks wait for it.
         if is_final || has_all {
             return fetch.await;
@@ -290,14 +314,14 @@ impl ClusterVolumes {
         let mut wanted = WantedVolume::default();
         if let Some(stored) = self.store().stored(&claim.name).filter(|stored| stored.is_image) {
             self.store().mount_image(&claim.name).await?;
-            wanted.snapshots = stored.image.snapshots().await?;
+            wanted.snapshots = stored.snapshots().list().await?;
             wanted.latest = newer_copy::latest_of_copy(&stored, &wanted.snapshots, claim.epoch);
             let mut begun =
                 spools(&stored.dir).filter_map(|(name, _)| Some(name.split_once('+')?.0.to_owned()));
             // A crash may have left the file of one that is complete.
             wanted.partial = begun.find(|name| !wanted.snapshots.contains(name)).unwrap_or_default();
         }
-        Ok(WantedVolume { claim: Some(claim), ..wanted })
+        Ok(WantedVolume { claim: Some(claim), reads_changes: true, ..wanted })
     }
 
     /// The copy that the data goes into: a directory or an image, as on the other node.
@@ -325,7 +349,8 @@ impl ClusterVolumes {
             store.set_mark(name, Some(mark)).await?;
         }
         if opened.size_bytes != 0 && !stored.is_image {
-            self.format(&stored, opened.size_bytes).await?;
+            let filesystem = opened.filesystem.parse().unwrap_or(Filesystem::Btrfs);
+            self.format(&stored, opened.size_bytes, Some(filesystem)).await?;
             store.switch_to_image(name, self.unfinished(name)?).await?;
         } else if opened.size_bytes != 0 {
             store.delete_live_data(&stored, self.unfinished(name)?).await?;

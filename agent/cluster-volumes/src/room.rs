@@ -2,17 +2,19 @@
 //! out.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use agent_base::problems;
 use agent_base::space::{NoRoom, Work};
 use agent_engine::snapshot::size::{self, Usage};
-use agent_engine::storage::image::RESERVE;
+use agent_engine::storage::image;
 use agent_engine::storage::restic::{self, Repository};
 use agent_engine::volume::{Origin, Stored};
+use container_spec::mount::cluster::Filesystem;
 use disk::{Amount, Level, Room};
 use proto::v1::VolumeOrigin;
 
-use super::{ClusterVolumes, Fault};
+use super::{ClusterVolumes, Fault, conversion};
 
 /// Why data is written to a volume.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,10 +56,10 @@ pub(crate) async fn needs_of_copy(dir: &Path) -> Amount {
 }
 
 /// What the file of a volume has to grow by, from the size `has` to the size `wanted`.
-pub(crate) fn needs_of_image(has: Option<u64>, wanted: u64) -> Amount {
+pub(crate) fn needs_of_image(filesystem: Filesystem, has: Option<u64>, wanted: u64) -> Amount {
     match has {
         Some(has) => Amount::bytes(wanted.saturating_sub(has)),
-        None => Amount::bytes(wanted.saturating_add(RESERVE)),
+        None => Amount::bytes(wanted.saturating_add(image::overhead(filesystem))),
     }
 }
 
@@ -74,6 +76,10 @@ impl ClusterVolumes {
     fn purpose(&self, target: &Stored) -> Purpose {
         let key = &target.config.name;
         match self.store().staging_of(key) {
+            Some((name, _)) if conversion::is_conversion(target) => Purpose {
+                what: format!("the conversion of volume {name} beside its current data"),
+                fills_trash: true,
+            },
             Some((name, origin)) => Purpose::of_staging(&name, origin, self.store().stored(&name).is_some()),
             None => Purpose { what: format!("volume {key}"), fills_trash: false },
         }
@@ -118,25 +124,59 @@ impl ClusterVolumes {
         Ok(self.0.engine.space().check(self.disk_work(&purpose, needs))?)
     }
 
-    /// Gives a volume a file system of its own, unless it has one.
-    pub(super) async fn format(&self, stored: &Stored, size: u64) -> Result<(), Fault> {
-        if stored.image.size().is_none() {
-            self.admit_image(stored, size).await?;
+    /// The file system for a new image: the one that is wished for if this node has it, and otherwise the one that it has.
+    pub(super) fn choose_filesystem(&self, size: u64, wish: Option<Filesystem>) -> Result<Filesystem, Fault> {
+        let prefers_xfs = size >= Filesystem::MIN_XFS_SIZE && self.0.knows_reflinks.load(Ordering::Relaxed);
+        let first = wish.unwrap_or(if prefers_xfs { Filesystem::Xfs } else { Filesystem::Btrfs });
+        let Err(error) = image::check_host(first) else { return Ok(first) };
+
+        let other = if first == Filesystem::Xfs { Filesystem::Btrfs } else { Filesystem::Xfs };
+        if image::check_host(other).is_err() {
+            return Err(error.into());
         }
-        Ok(stored.image.format(size).await?)
+        Ok(other)
+    }
+
+    /// Fails unless the data of a volume fits into this size.
+    pub(super) async fn check_fits(&self, stored: &Stored, size: u64) -> Result<(), Fault> {
+        let used = match stored.image.used() {
+            Some(used) if stored.is_image => used,
+            _ => self.directory(stored.data.clone()).bytes_changed_since(0).await?,
+        };
+        if used > size / 10 * 9 {
+            let used = used.div_ceil(1 << 20);
+            return Err(Fault::refused(format!("its {used} MiB of data do not fit into {} MiB", size >> 20)));
+        }
+        Ok(())
+    }
+
+    /// Gives a volume a file system of its own, unless it has one.
+    pub(super) async fn format(
+        &self,
+        stored: &Stored,
+        size: u64,
+        wish: Option<Filesystem>,
+    ) -> Result<(), Fault> {
+        if stored.image.size().is_some() {
+            return Ok(stored.image.mount().await?);
+        }
+
+        let filesystem = self.choose_filesystem(size, wish)?;
+        self.admit_image(stored, filesystem, size).await?;
+        Ok(stored.image.format(filesystem, size).await?)
     }
 
     /// Makes a volume's file system as large as `size`, unless it is.
     pub(super) async fn grow_image(&self, stored: &Stored, size: u64) -> Result<(), Fault> {
         if stored.image.size().is_some_and(|has| has < size) {
-            self.admit_image(stored, size).await?;
+            self.admit_image(stored, stored.image.filesystem(), size).await?;
         }
         Ok(stored.image.grow(size).await?)
     }
 
-    async fn admit_image(&self, stored: &Stored, size: u64) -> Result<(), Fault> {
+    async fn admit_image(&self, stored: &Stored, filesystem: Filesystem, size: u64) -> Result<(), Fault> {
         let purpose = self.purpose(stored);
-        let needs = needs_of_image(stored.image.size(), size);
+        let needs = needs_of_image(filesystem, stored.image.size(), size);
         let admitted = self.0.engine.space().admit(self.disk_work(&purpose, needs)).await;
         admitted.map_err(|no_room| purpose.refusal(no_room))
     }
@@ -201,9 +241,9 @@ mod tests {
 
     #[test]
     fn a_new_image_needs_its_reserve_and_an_old_one_only_what_it_grows_by() {
-        assert_eq!(needs_of_image(None, 1000).bytes, 1000 + RESERVE);
-        assert_eq!(needs_of_image(Some(600), 1000).bytes, 400);
-        assert_eq!(needs_of_image(Some(1000), 600).bytes, 0);
+        assert_eq!(needs_of_image(Filesystem::Btrfs, None, 1000).bytes, 1000 + image::RESERVE);
+        assert_eq!(needs_of_image(Filesystem::Btrfs, Some(600), 1000).bytes, 400);
+        assert_eq!(needs_of_image(Filesystem::Btrfs, Some(1000), 600).bytes, 0);
     }
 
     #[test]

@@ -162,7 +162,7 @@ impl ClusterVolumes {
             let mut snapshots = Vec::new();
             if let Some(stored) = self.store().stored(&member.name).filter(|stored| stored.is_image) {
                 self.store().mount_image(&member.name).await?;
-                snapshots = stored.image.snapshots().await?;
+                snapshots = stored.snapshots().list().await?;
             }
 
             if !snapshots.contains(&member.snapshot) {
@@ -182,7 +182,7 @@ impl ClusterVolumes {
                 continue;
             };
             self.store().mount_image(&member.name).await?;
-            let snapshots = stored.image.snapshots().await?;
+            let snapshots = stored.snapshots().list().await?;
             // After a failover to another copy, this one may have what is no part of the volume any more.
             let is_of_this_epoch = stored.mark.is_some_and(|mark| mark.epoch == member.epoch);
             let by_name = |snapshot: &String| Current {
@@ -423,7 +423,7 @@ impl ClusterVolumes {
             Error::Host { path, .. } => path.starts_with(stored.image.root()),
             other => matches!(other, Error::Tool { .. }),
         };
-        if !is_of_image || stored.image.snapshots().await?.is_empty() {
+        if !is_of_image || stored.snapshots().list().await?.is_empty() {
             return Err(error.into());
         }
         self.report(vec![report(assigned, Kind::Copied)]).await;
@@ -436,7 +436,7 @@ impl ClusterVolumes {
             && let Some(permit) = node::restart_copy(node::Data { id, epoch, is_live }, is_given_up)
         {
             self.store().prune_snapshots(stored, |_| Some(permit)).await?;
-            stored.image.reclaim().await?;
+            stored.snapshots().reclaim().await?;
         }
         Err(Fault::Busy(String::new()))
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use agent_distribution::peer::pace::Pace;
 use agent_engine::storage::rsync;
+use agent_engine::storage::snapshots::{Encoding, Sending};
 use agent_engine::volume::{Role, Stored};
 use agent_identity::server;
 use data_gate::node;
@@ -19,7 +20,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use tonic::{Request, Response, Status};
 
-use super::{Assigned, ClusterVolumes, Fault, POLL, newer_copy, room, snapshot_name};
+use super::freeze::Purpose;
+use super::{Assigned, ClusterVolumes, Fault, POLL, newer_copy, room, snapshot, snapshot_name};
 
 /// The most bytes in one message.
 pub(crate) const PIECE: usize = 256 << 10;
@@ -121,6 +123,7 @@ impl ClusterVolumes {
         if !stored.is_movable() {
             return Err(Fault::refused(format!("the data of volume {name} is with its plugin or device")));
         }
+        snapshot::check_snapshots_can_move(&stored).await?;
         if is_finishing && stored.mark.is_none_or(|mark| mark.role != Role::Sealed) {
             return Err(not_yet());
         }
@@ -171,7 +174,14 @@ impl ClusterVolumes {
                 ..OpenedVolume::default()
             };
             if let Some(assigned) = assigned.filter(|_| stored.is_image) {
+                if !wanted.reads_changes && !stored.snapshots().are_subvolumes() {
+                    return Err(Fault::refused(format!(
+                        "volume {} is on XFS, and the agent of the node that asks for it is too old for that; upgrade it",
+                        volume.name
+                    )));
+                }
                 volume.size_bytes = stored.image.size().unwrap_or_default();
+                volume.filesystem = stored.image.filesystem().to_string();
                 images.push(Offer { index: opened.len(), assigned, stored, wanted });
             } else if claim.final_attempt == 0 {
                 rsync::check_host().await?;
@@ -189,15 +199,6 @@ impl ClusterVolumes {
         Ok(opened)
     }
 
-    /// The name for snapshots that are taken now. `last` is the time in the one before.
-    pub(super) fn next_snapshot(last: &mut u64, existing: &[String], epoch: u64, label: &str) -> String {
-        let newest = existing.iter().map(|name| snapshot_name::time(name)).max().unwrap_or_default();
-        *last = agent_base::now_ms().max(newest + 1).max(*last + 1);
-        // A volume may have left a group with a higher epoch. The controllers would ignore copies with a lower name.
-        let epoch = existing.iter().map(|name| snapshot_name::epoch(name)).fold(epoch, u64::max);
-        snapshot_name::new(epoch, *last, label)
-    }
-
     async fn offer_snapshots(
         &self,
         caller: &str,
@@ -207,7 +208,7 @@ impl ClusterVolumes {
         let mut last = self.0.snapshots.lock().await;
         let mut existing = Vec::new();
         for offer in images {
-            let all = offer.stored.image.snapshots().await?;
+            let all = offer.stored.snapshots().list().await?;
             let volume = &mut opened[offer.index];
             volume.is_behind_caller = newer_copy::is_behind_copy(&all, &offer.wanted.latest);
             volume.parent =
@@ -222,14 +223,8 @@ impl ClusterVolumes {
         }
         let epoch = images.iter().map(|offer| offer.assigned.epoch).max().unwrap_or_default();
         let mut current = Self::next_snapshot(&mut last, &existing.concat(), epoch, "");
-        let names: Vec<String> = images.iter().map(|offer| offer.assigned.name.clone()).collect();
-        let snapshot_all = async {
-            for offer in images {
-                offer.stored.image.snapshot(&current).await?;
-            }
-            Ok::<_, Fault>(())
-        };
-        self.while_frozen(if names.len() > 1 { &names } else { &[] }, snapshot_all).await??;
+        let volumes: Vec<&Stored> = images.iter().map(|offer| &offer.stored).collect();
+        self.take_snapshots(&volumes, &current, Purpose::Copy).await?;
         let is_final = images
             .iter()
             .any(|offer| offer.wanted.claim.as_ref().is_some_and(|claim| claim.final_attempt != 0));
@@ -239,7 +234,7 @@ impl ClusterVolumes {
             let volume = &mut opened[offer.index];
             volume.expected_bytes = match volume.parent.as_str() {
                 "" => offer.stored.image.used().unwrap_or_default(),
-                parent => offer.stored.image.difference(&current, Some(parent)).await?,
+                parent => offer.stored.snapshots().difference(&current, Some(parent)).await?,
             };
             is_unchanged &= volume.parent == common && volume.expected_bytes == 0;
         }
@@ -321,26 +316,27 @@ impl Transfer for ClusterVolumes {
 
     async fn send_snapshot(&self, request: Request<v1::SendSnapshotRequest>) -> Reply<Data> {
         let caller = self.caller(&request)?;
-        let v1::SendSnapshotRequest { claim, snapshot, parent, offset, crc32 } = request.into_inner();
+        let v1::SendSnapshotRequest { claim, snapshot, parent, offset, crc32, as_changes } =
+            request.into_inner();
         let claim = claim.unwrap_or_default();
         let (assigned, stored) = self.admit(&caller, &claim).await?;
-        let all = stored.image.snapshots().await.map_err(Fault::from)?;
+        let all = stored.snapshots().list().await.map_err(Fault::from)?;
         if !all.contains(&snapshot) || !parent.is_empty() && !all.contains(&parent) {
             return Err(Status::aborted("the snapshot was deleted meanwhile"));
         }
-        let mut send = stored
-            .image
-            .send(&snapshot, Some(parent.as_str()).filter(|it| !it.is_empty()))
-            .map_err(Fault::from)?;
+
+        let parent = Some(parent.as_str()).filter(|it| !it.is_empty());
+        let encoding = if as_changes { Encoding::Changes } else { Encoding::Btrfs };
+        let Sending { mut stream, outcome } =
+            stored.snapshots().send(&snapshot, parent, encoding).map_err(Fault::from)?;
         let this = self.clone();
         Ok(streamed(async move |sink| {
-            let mut stream = send.stdout();
             if !skip(&mut stream, offset, crc32).await {
                 return Err(Status::data_loss("the stream is not the one that was begun"));
             }
             let work = async {
                 pour(stream, &sink, claim.rate, Flush::WhenFull).await?;
-                Ok(send.finish().await?)
+                Ok(outcome.await?)
             };
             Ok(this.serving(assigned, work).await?)
         }))
@@ -410,11 +406,4 @@ impl Transfer for ClusterVolumes {
             outcome: self.outcome(&request.get_ref().ticket)?.into(),
         }))
     }
-}
-
-#[test]
-fn a_new_snapshot_sorts_last_after_its_volume_has_left_a_group_with_a_higher_epoch() {
-    let existing = [snapshot_name::new(5, 1000, "")];
-    assert!(ClusterVolumes::next_snapshot(&mut 0, &existing, 1, "") > existing[0]);
-    assert_eq!(snapshot_name::epoch(&ClusterVolumes::next_snapshot(&mut 0, &existing, 6, "")), 6);
 }

@@ -90,6 +90,7 @@ fn to_wire(act: &Act) -> DataAct {
         ActKind::Deleted => Kind::Deleted,
         ActKind::Trashed => Kind::Trashed,
         ActKind::Evicted => Kind::Evicted,
+        ActKind::Frozen => Kind::Frozen,
     };
     DataAct {
         id: act.id,

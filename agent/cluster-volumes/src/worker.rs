@@ -7,7 +7,7 @@ use agent_base::problems;
 use agent_engine::volume::{Mark, Origin, Role as MarkRole, Stored, VolumeError};
 use agent_task::volume as rules;
 use agent_task::volume::Step;
-use data_gate::{Command, Permit, Reason};
+use data_gate::{Command, Permit, Policy, Reason};
 use proto::v1::volume_assignment::{Pending, Role};
 use proto::v1::volume_report::Kind;
 use proto::v1::{VolumeAssignment, VolumeReport};
@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::controllers::report;
 use super::repository::{self, retention};
 use super::round::Puller;
-use super::{ClusterVolumes, Fault, POLL, holder, old_disk, on_disk};
+use super::{ClusterVolumes, Fault, POLL, freeze, holder, old_disk, on_disk};
 use crate::round::mark;
 
 /// Until a step that has failed is tried again.
@@ -29,6 +29,7 @@ fn clear_problems(name: &str) {
         retention::subject(name),
         holder::size_subject(name),
         old_disk::subject(name),
+        freeze::subject(name),
     ];
     for subject in subjects {
         problems::clear(&subject);
@@ -104,10 +105,11 @@ impl ClusterVolumes {
         let _alone = data.write().await;
         if assigned.pending() == Pending::Replace {
             // Before anything makes way for it.
-            self.store().stored(&assigned.replacement).ok_or_else(|| {
+            let replacement = self.store().stored(&assigned.replacement).ok_or_else(|| {
                 Fault::refused("the data that was to replace it is gone; see `ctl volume adopt`")
             })?;
             self.check_unused(&assigned.replacement).await?;
+            Box::pin(self.finish_conversion(assigned, &replacement)).await?;
         }
         loop {
             let step = next();
@@ -150,6 +152,7 @@ impl ClusterVolumes {
 
         // All other steps cost data.
         let permit = permit(step, Some(&stored), assigned)?;
+        let is_handed_over = permit.reason() == Reason::Policy(Policy::HandedOver);
         match step {
             Step::Promote => {
                 if stored.is_image {
@@ -164,6 +167,12 @@ impl ClusterVolumes {
                 store.delete_live_data(&stored, permit).await?;
             }
             Step::Trash => self.move_to_trash(&stored, assigned, permit).await?,
+            // The snapshots of a plain directory have not moved with it.
+            Step::Delete
+                if is_handed_over && !stored.is_image && !stored.snapshots().list().await?.is_empty() =>
+            {
+                store.move_to_trash(name, Origin::Replaced, permit).await?;
+            }
             Step::Delete => store.delete(name, permit).await?,
             _ => return Err(Fault::NotPermitted(name.clone())),
         }
@@ -215,7 +224,7 @@ impl ClusterVolumes {
 
         if stored.mark.is_some_and(|mark| mark.role == MarkRole::Copy) {
             let has_image = stored.is_image && stored.dir.exists();
-            let snapshots = if has_image { stored.image.snapshots().await? } else { Vec::new() };
+            let snapshots = if has_image { stored.snapshots().list().await? } else { Vec::new() };
             match snapshots.last() {
                 Some(newest) => store.promote_snapshot(stored, newest, self.unfinished(name)?).await?,
                 None => return Ok(store.delete(name, self.unfinished(name)?).await?),
@@ -251,7 +260,7 @@ impl ClusterVolumes {
 }
 
 async fn check_has_snapshot(copy: &Stored, snapshot: &str) -> Result<(), Fault> {
-    if copy.image.snapshots().await?.iter().any(|name| name == snapshot) {
+    if copy.snapshots().list().await?.iter().any(|name| name == snapshot) {
         return Ok(());
     }
     Err(Fault::refused(format!(

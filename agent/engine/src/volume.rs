@@ -5,7 +5,7 @@
 //!   see them: a container is shown it through a mount that maps ids, so containers with different ranges of host ids
 //!   see the same owners.
 //! - An **anonymous** volume was made for one container, under a name nobody chose.
-//! - Its data may also be in a btrfs image or with a plugin ([`driver`]), and a cluster may own it ([`cluster`]).
+//! - Its data may also be in an image file or with a plugin ([`driver`]), and a cluster may own it ([`cluster`]).
 //! - The **local** driver has Docker's options: `type`, `device` and `o` name a file system that is
 //!   mounted instead ([`options`]), `size` limits the directory by a project quota ([`limit`]).
 //!

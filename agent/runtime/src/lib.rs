@@ -22,6 +22,7 @@ pub mod container;
 pub mod defaults;
 pub mod detached;
 mod execute;
+pub mod extents;
 pub(crate) mod hook;
 pub mod keeper;
 pub mod log;

@@ -5,6 +5,7 @@
 
 pub(crate) mod bpf;
 pub(crate) mod descriptor;
+pub(crate) mod fiemap;
 pub(crate) mod landlock;
 pub(crate) mod link;
 pub(crate) mod memory;

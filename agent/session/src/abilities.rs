@@ -3,7 +3,8 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use agent_engine::storage::{image, restic, rsync};
+use agent_engine::storage::image::{self, Filesystem};
+use agent_engine::storage::{restic, rsync};
 use tokio::sync::watch;
 
 /// A missing program may be installed at any time.
@@ -15,17 +16,19 @@ static LAST: LazyLock<watch::Sender<Option<Abilities>>> = LazyLock::new(watch::S
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Abilities {
     pub(super) btrfs: bool,
+    pub(super) xfs: bool,
     pub(super) rsync: bool,
     pub(super) restic: bool,
 }
 
 impl Abilities {
-    const ALL: Self = Self { btrfs: true, rsync: true, restic: true };
+    const ALL: Self = Self { btrfs: true, xfs: true, rsync: true, restic: true };
 
     /// As far as they are known. Before the first trial, a program that is installed counts as working.
     pub(super) fn known() -> Self {
         LAST.borrow().unwrap_or_else(|| Self {
-            btrfs: image::check_host().is_ok(),
+            btrfs: image::check_host(Filesystem::Btrfs).is_ok(),
+            xfs: image::check_host(Filesystem::Xfs).is_ok(),
             rsync: rsync::is_installed(),
             restic: restic::is_installed(),
         })
@@ -36,7 +39,8 @@ impl Abilities {
         while *LAST.borrow() != Some(Self::ALL) {
             let before = *LAST.borrow();
             let found = Self {
-                btrfs: image::check_host().is_ok(),
+                btrfs: image::check_host(Filesystem::Btrfs).is_ok(),
+                xfs: image::check_host(Filesystem::Xfs).is_ok(),
                 rsync: before.is_some_and(|before| before.rsync) || rsync::check_host().await.is_ok(),
                 restic: before.is_some_and(|before| before.restic) || restic::check_host().await.is_ok(),
             };

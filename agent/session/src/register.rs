@@ -36,7 +36,8 @@ pub(crate) fn register(node: &Node, addresses: &Addresses, abilities: Abilities)
         generation: GENERATION,
         max_tasks: node.max_tasks,
         runs_32_bit: agent_engine::image::Platform::compat().is_some(),
-        lacks_btrfs: !abilities.btrfs,
+        lacks_btrfs: !abilities.btrfs && !abilities.xfs,
+        lacks_xfs: !abilities.xfs,
         cannot_copy_volumes: !abilities.rsync,
         cannot_back_up: !abilities.restic,
         ..Register::default()

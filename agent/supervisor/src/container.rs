@@ -353,6 +353,9 @@ impl World for Containers {
         // The task may have queued since it was last checked.
         self.check_disks(&config).map_err(|unmounted| unmounted.to_string())?;
         archive::unpack_all(&self.engine, &task, &config.mounts).await?;
+        if let Some(rules) = task.stack.as_ref().filter(|rules| !rules.renews_snapshot.is_empty()) {
+            Box::pin(self.volumes.renew_deploy_snapshot(&rules.renews_snapshot, &config.mounts)).await;
+        }
         let begun = SystemTime::now();
         let timings = self
             .engine

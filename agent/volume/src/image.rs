@@ -1,14 +1,15 @@
-//! A volume in a btrfs of its own, in a preallocated file on a loop device. That gives it a hard size and snapshots on any
-//! file system, and keeps it working when the host's disk is full.
+//! A volume in a file system of its own, in a preallocated file on a loop device. That gives it a hard size and snapshots on any
+//! host, and keeps it working when the host's disk is full. XFS commits about twice as fast as btrfs, whose snapshots need no freeze.
 //!
 //! ```text
 //! image                  the file: the volume's size, and a reserve
-//! mnt/data               the live subvolume; a copy has none
-//! mnt/snapshots/NAME     read-only subvolumes
-//! mnt/unsynced-NAME      marks a received snapshot that is not yet safe on the disk
+//! mnt/data               the live data; a copy has none
+//! mnt/snapshots/NAME     read-only subvolumes of btrfs, or trees of XFS: see [`crate::reflink`]
+//! mnt/unsynced-NAME      marks a received subvolume that is not yet safe on the disk
 //! ```
 
-mod snapshot;
+mod filesystem;
+mod subvolumes;
 #[cfg(test)]
 mod tests;
 
@@ -16,45 +17,25 @@ use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+pub use container_spec::mount::cluster::Filesystem;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use rustix::fs::FallocateFlags;
 use rustix::mount::{MountFlags, UnmountFlags};
 
-use crate::tool::{self, BTRFS, LOSETUP, MKFS, SETPRIV};
+pub use self::filesystem::{check_host, overhead};
+use crate::tool::{self, BTRFS, LOSETUP};
 use crate::{Driver, Error, Spec, large_file};
 
-/// Left unused at the end of the file. A full btrfs can take no snapshot, and so could not move; it then grows into this.
+/// Left unused at the end of the file. A full file system can take no snapshot, and so could not move; it then grows into this.
 pub const RESERVE: u64 = 64 << 20;
 /// What an image leaves of its host's disk.
 const MIN_FREE: u64 = 64 << 20;
-/// Below this size data and metadata share their space, so that neither runs out first.
-const MIXED_BELOW: u64 = 2 << 30;
-const MAX_MKFS_ATTEMPTS: u32 = 5;
 
 /// The image of one volume.
 #[derive(Debug, Clone)]
 pub struct Image {
     dir: PathBuf,
-}
-
-/// Fails unless this host has all that images need.
-pub fn check_host() -> Result<(), Error> {
-    [BTRFS, MKFS, LOSETUP, SETPRIV].iter().try_for_each(|tool| tool.find().map(drop))?;
-    let why = match rustix::fs::access("/dev/loop-control", rustix::fs::Access::WRITE_OK) {
-        Err(rustix::io::Errno::NOENT) => "this node has no loop devices: run `modprobe loop`",
-        Err(rustix::io::Errno::ACCESS) => "a volume with a size needs an agent that runs as root",
-        _ if kernel_lacks_btrfs() => "this node's kernel has no btrfs, which a volume with a size needs",
-        _ => return Ok(()),
-    };
-    Err(Error::Refused(why.to_owned()))
-}
-
-/// In a container the modules cannot be seen, and the kernel may still load one.
-fn kernel_lacks_btrfs() -> bool {
-    let lacks = |path: &str| fs::read_to_string(path).is_ok_and(|list| !list.contains("btrfs"));
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    lacks("/proc/filesystems") && lacks(&format!("/lib/modules/{}/modules.dep", release.trim()))
 }
 
 impl Image {
@@ -79,7 +60,13 @@ impl Image {
 
     /// Its size in bytes; `None` if it does not exist.
     pub fn size(&self) -> Option<u64> {
-        fs::metadata(self.file()).ok().map(|found| found.len().saturating_sub(RESERVE))
+        let length = fs::metadata(self.file()).ok()?.len();
+        Some(length.saturating_sub(overhead(self.filesystem())))
+    }
+
+    /// What is in its file. One that does not exist counts as btrfs.
+    pub fn filesystem(&self) -> Filesystem {
+        filesystem::of_file(&self.file()).unwrap_or(Filesystem::Btrfs)
     }
 
     /// Bytes that cannot be written any more, snapshots included; `None` unless it is mounted.
@@ -98,16 +85,16 @@ impl Image {
         device(&self.root()).is_some_and(|mounted| Some(mounted) != device(&self.dir))
     }
 
-    /// Creates the file system unless it exists, and mounts it. It has no live subvolume yet.
+    /// Creates the file system unless it exists, and mounts it. It has no live data yet.
     ///
     /// # Errors
     /// When a program is missing, or the disk has no room; no file is left then.
-    pub async fn format(&self, size: u64) -> Result<(), Error> {
+    pub async fn format(&self, filesystem: Filesystem, size: u64) -> Result<(), Error> {
         if self.size().is_none() {
-            check_host()?;
+            check_host(filesystem)?;
             fs::create_dir_all(&self.dir).map_err(Error::host("create", &self.dir))?;
             let partial = self.dir.join("image.partial");
-            let formatted = format(&partial, size).await;
+            let formatted = format(filesystem, &partial, size).await;
             if formatted.is_err() {
                 // Its space is worth more than a second error.
                 let _ = fs::remove_file(&partial);
@@ -119,10 +106,14 @@ impl Image {
         self.mount().await
     }
 
-    /// Creates the live subvolume, empty, unless it exists.
+    /// Creates the live data, empty, unless it exists.
     pub async fn create_live(&self) -> Result<(), Error> {
         if !self.live().exists() {
-            BTRFS.command()?.args(["subvolume", "create"]).arg(self.live()).output().await?;
+            if self.filesystem() == Filesystem::Btrfs {
+                BTRFS.command()?.args(["subvolume", "create"]).arg(self.live()).output().await?;
+            } else {
+                fs::create_dir(self.live()).map_err(Error::host("create", &self.live()))?;
+            }
             let mode = fs::Permissions::from_mode(0o755);
             fs::set_permissions(self.live(), mode).map_err(Error::host("create", &self.live()))?;
         }
@@ -140,11 +131,13 @@ impl Image {
             let device = PathBuf::from(attach.arg(self.file()).output().await?.trim());
             let target = root.clone();
             let source = device.clone();
-            let mounted = tool::on_file("mount btrfs from", &device, move |_| {
+            let kind = self.filesystem();
+            let mounted = tool::on_file("mount the image on", &device, move |_| {
                 // A discard would punch holes into the file, and `fstrim` runs weekly on most hosts.
                 let queue = Path::new("/sys/class/block").join(source.file_name().unwrap_or_default());
                 fs::write(queue.join("queue/discard_max_bytes"), "0")?;
-                Ok(rustix::mount::mount(&source, &target, "btrfs", MountFlags::NOATIME, c"nodiscard")?)
+                let options = filesystem::mount_options(kind);
+                Ok(rustix::mount::mount(&source, &target, kind.name(), MountFlags::NOATIME, options)?)
             });
             let mounted = mounted.await;
             // While it is in use this only marks it, to be detached with its last mount.
@@ -199,25 +192,24 @@ impl Image {
     /// # Errors
     /// When the disk has no room; it is as it was then.
     pub async fn grow(&self, size: u64) -> Result<(), Error> {
-        let space = rustix::fs::statvfs(self.root()).map_err(Error::host("examine", &self.root()))?;
+        let kind = self.filesystem();
         // By its file system, not its file: an earlier call may have been cut off.
-        if space.f_blocks * space.f_frsize >= size {
+        if filesystem::has_size(kind, &self.root(), size).await? {
             return Ok(());
         }
+
         let before = self.size().unwrap_or_default();
-        if let Err(error) = allocate(&self.file(), size.max(before)).await {
+        if let Err(error) = allocate(kind, &self.file(), size.max(before)).await {
             // ext4 keeps what it could allocate.
-            let _ =
-                File::options().write(true).open(self.file()).and_then(|file| file.set_len(before + RESERVE));
+            let _ = File::options()
+                .write(true)
+                .open(self.file())
+                .and_then(|file| file.set_len(before + overhead(kind)));
             return Err(error);
         }
         let device = self.device().await?;
         LOSETUP.command()?.arg("--set-capacity").args(device).output().await?;
-        self.resize(&size.to_string()).await
-    }
-
-    async fn resize(&self, size: &str) -> Result<(), Error> {
-        BTRFS.command()?.args(["filesystem", "resize", size]).arg(self.root()).output().await.map(drop)
+        filesystem::grow(kind, &self.root(), Some(size)).await
     }
 
     /// Creates a directory beside the live data unless it exists, also when the volume is full.
@@ -235,50 +227,38 @@ impl Image {
     /// Lets a full file system use its reserve.
     pub async fn use_reserve(&self) -> Result<(), Error> {
         tracing::warn!(image = %self.file().display(), "a volume is full, and uses its reserve");
-        self.resize("max").await
+        filesystem::grow(self.filesystem(), &self.root(), None).await
     }
 }
 
-async fn allocate(path: &Path, size: u64) -> Result<(), Error> {
+async fn allocate(filesystem: Filesystem, path: &Path, size: u64) -> Result<(), Error> {
+    let length = size + overhead(filesystem);
     let no_room =
         || Error::Refused(format!("the node's disk has no room for a volume of {} MiB", size >> 20));
     // A call that fails fills the disk first, and every other volume on it would notice.
     let dir = path.parent().unwrap_or(path);
     let room = disk::Room::on(dir).map_err(Error::host("examine", dir))?;
     let has = fs::metadata(path).map_or(0, |found| found.blocks() * 512);
-    if !room.has(disk::Amount::bytes((size + RESERVE + MIN_FREE).saturating_sub(has))) {
+    if !room.has(disk::Amount::bytes((length + MIN_FREE).saturating_sub(has))) {
         return Err(no_room());
     }
     let opened = File::options().create(true).truncate(false).write(true).mode(0o600).open(path);
     let file = opened.map_err(Error::host("create", path))?;
     let allocated = tool::on_file("allocate", path, move |_| {
-        rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, size + RESERVE)?;
+        rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, length)?;
         file.sync_all()
     });
     allocated.await.map_err(|error| if error.is_full() { no_room() } else { error })
 }
 
-async fn format(path: &Path, size: u64) -> Result<(), Error> {
+async fn format(filesystem: Filesystem, path: &Path, size: u64) -> Result<(), Error> {
     // What an interrupted call has left.
     let _ = fs::remove_file(path);
-    allocate(path, size).await?;
-    let mut attempts = 1;
-    while let Err(error) = mkfs(path, size).await {
-        // It looks at every mounted loop device of the host, and fails if one is detached meanwhile.
-        let is_race =
-            matches!(&error, Error::Tool { said, .. } if said.contains("cannot check mount status"));
-        if !is_race || attempts == MAX_MKFS_ATTEMPTS {
-            return Err(error);
-        }
-        attempts += 1;
-    }
-    tool::on_file("sync", path, File::sync_all).await
-}
 
-async fn mkfs(path: &Path, size: u64) -> Result<(), Error> {
-    let mkfs = MKFS.command()?.args(["--quiet", "--nodiscard", "--metadata", "single", "--data", "single"]);
-    let mkfs = mkfs.args((size < MIXED_BELOW).then_some("--mixed")).arg("--byte-count").arg(size.to_string());
-    mkfs.arg(path).output().await.map(drop)
+    allocate(filesystem, path, size).await?;
+    filesystem::make(filesystem, path, size).await?;
+    // Some versions of mkfs zero parts of the file by punching holes.
+    allocate(filesystem, path, size).await
 }
 
 /// The driver of volumes that are images of this size.
@@ -286,6 +266,7 @@ async fn mkfs(path: &Path, size: u64) -> Result<(), Error> {
 pub struct ImageDriver {
     /// Of those that it creates.
     pub size: u64,
+    pub filesystem: Filesystem,
 }
 
 impl Driver for ImageDriver {
@@ -294,7 +275,7 @@ impl Driver for ImageDriver {
     fn create<'a>(&'a self, volume: &'a Spec) -> BoxFuture<'a, Result<(), Error>> {
         let image = Image::at(&volume.dir);
         async move {
-            image.format(self.size).await?;
+            image.format(self.filesystem, self.size).await?;
             image.create_live().await
         }
         .boxed()

@@ -166,6 +166,16 @@ impl Mirror {
         Self { path, since_ms: 0 }
     }
 
+    /// Goes on from a mirror whose [`Mirror::since_ms`] was this.
+    pub fn resume(path: PathBuf, since_ms: u64) -> Self {
+        Self { path, since_ms }
+    }
+
+    /// The source's clock before the last complete pass; 0: there was none.
+    pub fn since_ms(&self) -> u64 {
+        self.since_ms
+    }
+
     /// One pass. `clock_ms` is [`Directory::clock_ms`] of the source, taken just before. If nothing writes to the source
     /// (`is_final`), both are equal afterwards, and this one is on its disk.
     ///

@@ -56,7 +56,9 @@ pub struct Tool {
 }
 
 pub(crate) const BTRFS: Tool = Tool { program: "btrfs", package: "btrfs-progs" };
-pub(crate) const MKFS: Tool = Tool { program: "mkfs.btrfs", package: "btrfs-progs" };
+pub(crate) const MKFS_BTRFS: Tool = Tool { program: "mkfs.btrfs", package: "btrfs-progs" };
+pub(crate) const MKFS_XFS: Tool = Tool { program: "mkfs.xfs", package: "xfsprogs" };
+pub(crate) const XFS_GROWFS: Tool = Tool { program: "xfs_growfs", package: "xfsprogs" };
 pub(crate) const LOSETUP: Tool = Tool { program: "losetup", package: "mount" };
 pub(crate) const RSYNC: Tool = Tool { program: "rsync", package: "rsync" };
 pub(crate) const FIND: Tool = Tool { program: "find", package: "findutils" };
@@ -356,8 +358,17 @@ pub(crate) async fn on_file(
     path: &Path,
     work: impl FnOnce(&std::fs::File) -> std::io::Result<()> + Send + 'static,
 ) -> Result<(), Error> {
+    blocking(action, path, move |path| work(&std::fs::File::open(path)?)).await
+}
+
+/// Does slow work on another thread. It goes on to its end if the caller gives up.
+pub(crate) async fn blocking<T: Send + 'static>(
+    action: &'static str,
+    path: &Path,
+    work: impl FnOnce(&Path) -> std::io::Result<T> + Send + 'static,
+) -> Result<T, Error> {
     let owned = path.to_owned();
-    let done = tokio::task::spawn_blocking(move || work(&std::fs::File::open(owned)?)).await;
+    let done = tokio::task::spawn_blocking(move || work(&owned)).await;
     done.unwrap_or_else(|error| Err(error.into())).map_err(Error::host(action, path))
 }
 

@@ -75,6 +75,8 @@ pub struct StackRules {
     pub new_paths: Vec<String>,
     /// No task of its slot has been healthy yet, so it may be initialising its data.
     pub is_first_start: bool,
+    /// The deploy's snapshot that is to be taken again before the task starts; empty: none.
+    pub renews_snapshot: String,
 }
 
 /// Everything one node is to do.
@@ -177,6 +179,7 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
             .collect(),
         is_first_start: task.spec_version == 1
             && state.tasks_in_slot(&task.service, task.slot).all(|other| other.running_since.is_none()),
+        renews_snapshot: crate::volume::snapshot::renewed_by(stack, name).unwrap_or_default().to_owned(),
     })
 }
 

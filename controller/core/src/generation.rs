@@ -49,9 +49,12 @@ pub const LATE_RETURNS: u32 = 21;
 /// are recorded.
 pub const VARIABLES: u32 = 22;
 
+/// The first generation of controllers and agents with volumes on XFS, snapshots before deploys, and events for freezes.
+pub const REFLINKS: u32 = 23;
+
 /// The generation of this version. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command in `command/generation.rs`.
-pub const GENERATION: u32 = 22;
+pub const GENERATION: u32 = 23;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -43,8 +43,8 @@ pub use self::node::{Availability, DISK_FULL, Node, NodeDescription, NodeStatus}
 pub use self::service::{CanaryStatus, HISTORY, PreviousSpec, Revision, Service, UpdateState, UpdateStatus};
 pub use self::source::{ImageSource, Login, Sealed};
 pub use self::stack::{
-    Action, Dependency, Difference, Redeploy, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,
-    StackRevision, StackService, StackState, StackStep, is_of_stack,
+    Action, Dependency, DeploySnapshot, Difference, Redeploy, Rollout, STACK_LABEL, Stack, StackContent,
+    StackNetwork, StackRevision, StackService, StackState, StackStep, is_of_stack,
 };
 pub use self::swarm::{Swarm, SwarmChange, SwarmNetworks, SwarmToken};
 pub use self::task::{Attempts, Desired, RoutePorts, Task, TaskSpec, TaskState};

@@ -14,6 +14,7 @@ pub(crate) mod health;
 pub(crate) mod left_health;
 pub mod plan;
 pub mod protection;
+pub mod snapshot;
 pub mod survey;
 pub(crate) mod trash_health;
 pub mod users;

@@ -3,4 +3,5 @@
 pub mod backup;
 pub mod cluster_volume;
 pub mod data;
+pub mod deploy_snapshot;
 pub mod reach;

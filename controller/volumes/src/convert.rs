@@ -108,8 +108,10 @@ pub fn volume_assignments(state: &State, node: &NodeId) -> v1::VolumeAssignments
         .into_iter()
         .map(|(name, services)| (name, v1::VolumeUsers { services: Vec::from_iter(services) }));
     let all = state.volumes().chain(state.removed_volumes());
+    let volumes: Vec<_> = all.filter_map(|volume| assignment(state, volume, node)).collect();
     v1::VolumeAssignments {
-        volumes: all.filter_map(|volume| assignment(state, volume, node)).collect(),
+        knows_reflinks: !volumes.is_empty() && state.is_upgraded_to(controller_core::generation::REFLINKS),
+        volumes,
         users: users.collect(),
         knows_disks: state.records_disks(),
         lineage: controller_core::recovery::lineage_id(state),

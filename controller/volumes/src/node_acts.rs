@@ -23,7 +23,10 @@ pub(crate) async fn record(
         return Ok(false);
     }
 
-    let acts: Vec<DataAct> = acts.iter().filter_map(parse).take(MAX_ACTS).collect();
+    let mut acts: Vec<DataAct> = acts.iter().filter_map(parse).take(MAX_ACTS).collect();
+    if !context.store.state().records(generation::REFLINKS) {
+        acts.retain(|act| act.kind != ActKind::Frozen);
+    }
     if !acts.is_empty() {
         protection::record(context, ProtectionChange::Acts { node, acts }).await?;
     }
@@ -39,6 +42,7 @@ fn parse(act: &v1::DataAct) -> Option<DataAct> {
         Kind::Deleted => ActKind::Deleted,
         Kind::Trashed => ActKind::Trashed,
         Kind::Evicted => ActKind::Evicted,
+        Kind::Frozen => ActKind::Frozen,
     };
     let bounded = |text: &str| text.chars().take(MAX_TEXT_CHARS).collect();
     Some(DataAct {

@@ -94,6 +94,8 @@ pub struct Plan {
     change: StackChange,
     /// The version of the stack that the plan is for.
     version: u64,
+    /// The plan has promised these volumes a snapshot.
+    snapshot_volumes: Vec<String>,
     images: Option<LocalImages>,
     large_folders: Vec<ship::Source>,
 }
@@ -132,6 +134,28 @@ pub async fn plan_rollback(
     let change =
         StackChange { roll_back_volumes: with_volumes, ..change(stack, To::RollBack(revision.unwrap_or(0))) };
     Plan::request(client.target.stacks().await?, change).await
+}
+
+/// Plans the return of programs and data to the end of a revision; without a number, to the time before the last deploy.
+pub async fn plan_rollback_with_data(
+    client: &Client,
+    stack: &str,
+    revision: Option<u64>,
+) -> Result<Plan, CommandError> {
+    let change = change(stack, To::RollBackWithData(revision.unwrap_or(0)));
+    let mut plan = Plan::request(client.target.stacks().await?, change).await.map_err(|error| {
+        if error.message.contains("must deploy, roll back or remove") {
+            return CommandError::new(
+                crate::error::Kind::Environment,
+                "the controllers are too old for --data",
+            )
+            .hint("upgrade the cluster first");
+        }
+        error
+    })?;
+
+    plan.risks.push("the services lose what they have written since the snapshot".to_owned());
+    Ok(plan)
 }
 
 /// Plans to give the services the stack's newest variables, and to change nothing else.
@@ -259,6 +283,7 @@ impl Plan {
             stacks,
             change,
             version: planned.version,
+            snapshot_volumes: planned.snapshot_volumes,
             images: None,
             large_folders: Vec::new(),
         })
@@ -273,8 +298,14 @@ impl Plan {
             Box::pin(ship::send(client, "project files", folder, "", ship::DEFAULT_COPIES.into())).await?;
         }
         let request = ChangeStackRequest { change: Some(self.change), version: Some(self.version) };
-        let revision = self.stacks.change_stack(request).await?.into_inner().revision;
-        Ok(Rollout::new(client, self.stacks, self.stack, revision))
+        let started = self.stacks.change_stack(request).await?.into_inner();
+
+        for (volume, why) in &started.without_snapshot {
+            if self.snapshot_volumes.contains(volume) {
+                client.warn(&format!("volume {volume} has got no snapshot after all: {why}"));
+            }
+        }
+        Ok(Rollout::new(client, self.stacks, self.stack, started.revision))
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod adopt;
 pub(super) mod cluster;
+mod convert;
 mod create;
 mod export;
 mod failover;
@@ -66,6 +67,8 @@ pub enum Command {
     Failover(failover::Args),
     /// Grow a volume while it is in use
     Resize(resize::Args),
+    /// Give a volume a size and snapshots, or another file system, while it is in use
+    Convert(convert::Args),
     /// Take a snapshot of a volume, or list or remove snapshots
     Snapshot(snapshot::Args),
     /// The old spelling of `ctl volume snapshot ls`
@@ -101,6 +104,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Adopt(args) => Box::pin(adopt::run(global, args)).await,
         Command::Failover(args) => Box::pin(failover::run(global, args)).await,
         Command::Resize(args) => Box::pin(resize::run(global, args)).await,
+        Command::Convert(args) => Box::pin(convert::run(global, args)).await,
         Command::Snapshot(args) => Box::pin(snapshot::run(global, args)).await,
         Command::Snapshots(args) => Box::pin(snapshot::list(global, args)).await,
         Command::Clone(args) => Box::pin(restore::clone(global, args)).await,

@@ -175,6 +175,32 @@ pub fn outdated_snapshot(snapshot: Snapshot) -> Option<Permit> {
     permit_if(!snapshot.is_of_user && !snapshot.is_needed, Policy::OutdatedSnapshot)
 }
 
+/// So many snapshots of deploys stay while their volume has room.
+const KEPT_DEPLOY_SNAPSHOTS: usize = 3;
+
+/// A snapshot that was taken before a deploy.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DeploySnapshot {
+    /// The number of such snapshots that its volume has got since.
+    pub newer: usize,
+    /// By the node's clock. It only decides together with a lack of room.
+    pub age: Duration,
+}
+
+/// Permits deleting a deploy's snapshot when another has been taken. `is_kept` says that the controllers still count on it.
+#[must_use]
+pub fn surplus_deploy_snapshot(snapshot: DeploySnapshot, is_kept: bool) -> Option<Permit> {
+    permit_if(snapshot.newer >= KEPT_DEPLOY_SNAPSHOTS && !is_kept, Policy::DeploySnapshot)
+}
+
+/// Permits deleting a deploy's snapshot for the room that it takes. The newest has its day, or a migration that rewrites all
+/// data would push out the snapshot that is to undo it.
+#[must_use]
+pub fn evict_deploy_snapshot(snapshot: DeploySnapshot, is_short_of_room: bool) -> Option<Permit> {
+    let must_stay = snapshot.newer == 0 && snapshot.age < TRASH_PERIOD;
+    permit_if(is_short_of_room && !must_stay, Policy::DeploySnapshot)
+}
+
 /// Permits deleting all snapshots of a copy that has no room for the next one. `is_given_up` says that the controllers
 /// have confirmed that they would not fail over to it.
 #[must_use]
@@ -363,6 +389,17 @@ mod tests {
         assert_eq!(outdated_snapshot(Snapshot { is_of_user: false, is_needed: true }), None);
         assert_eq!([restart_copy(LIVE, true), restart_copy(COPY, false)], [None; 2]);
         assert!(restart_copy(COPY, true).is_some());
+    }
+
+    #[test]
+    fn the_snapshot_of_the_last_deploy_has_its_day_however_little_room_is_left() {
+        let last = DeploySnapshot::default();
+        assert_eq!([evict_deploy_snapshot(last, true), surplus_deploy_snapshot(last, false)], [None; 2]);
+        assert!(evict_deploy_snapshot(DeploySnapshot { age: TRASH_PERIOD, ..last }, true).is_some());
+
+        let old = DeploySnapshot { newer: KEPT_DEPLOY_SNAPSHOTS, age: 100 * TRASH_PERIOD };
+        assert_eq!([evict_deploy_snapshot(old, false), surplus_deploy_snapshot(old, true)], [None; 2]);
+        assert!(surplus_deploy_snapshot(old, false).is_some());
     }
 
     #[test]

@@ -18,6 +18,8 @@ pub enum Policy {
     OrphanedCopy,
     /// A snapshot that only served a transfer, or that its volume no longer has.
     OutdatedSnapshot,
+    /// The snapshot that was taken before a deploy makes way.
+    DeploySnapshot,
     /// Data that no container has seen.
     Unfinished,
     /// A crash interrupted a removal.
@@ -77,6 +79,7 @@ impl Policy {
         Self::SurplusCopy,
         Self::OrphanedCopy,
         Self::OutdatedSnapshot,
+        Self::DeploySnapshot,
         Self::Unfinished,
         Self::InterruptedRemoval,
         Self::AnonymousVolume,
@@ -137,6 +140,12 @@ impl Policy {
                 what: "an automatic snapshot is deleted, or a copy's snapshot that its volume has lost or can send again",
                 when: "no copy, move or failover needs it any more",
                 undo: "not needed: the volume keeps the snapshots that you took",
+            },
+            Self::DeploySnapshot => Description {
+                act: Act::Delete,
+                what: "a snapshot that was taken before a deploy is deleted",
+                when: "three newer ones exist and it is not from before the first of several failed deploys, or its volume is 90 % full, or the disk of a volume without a size 95 %; the newest then stays for a day",
+                undo: "only from a backup; `ctl volume snapshot` takes one that stays",
             },
             Self::Unfinished => Description {
                 act: Act::Delete,

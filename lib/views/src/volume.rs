@@ -148,6 +148,10 @@ pub struct ClusterDetails {
     options: BTreeMap<String, String>,
     size_bytes: Option<u64>,
     used_bytes: Option<u64>,
+    /// Of a volume with a size.
+    filesystem: Option<String>,
+    /// How long its writers were last frozen, since its node's agent started.
+    last_freeze_ms: Option<u64>,
     copies: Vec<CopyDetails>,
     nodes_with_data: u64,
     moving_to: Option<String>,
@@ -215,6 +219,8 @@ impl ClusterDetails {
             options: volume.options.clone().into_iter().collect(),
             size_bytes,
             used_bytes,
+            filesystem: status(&volume.node).map(|it| it.filesystem.clone()).filter(|name| !name.is_empty()),
+            last_freeze_ms: status(&volume.node).map(|it| it.last_freeze_ms).filter(|ms| *ms != 0),
             copies,
             nodes_with_data: nodes_with_data(volume),
             moving_to: volume.r#move.as_ref().map(|moving| moving.to.clone()),

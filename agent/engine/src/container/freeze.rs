@@ -1,4 +1,4 @@
-//! Freezes the containers of some volumes for a moment, so that a snapshot or backup is of one instant.
+//! Freezes the containers that write some volumes for a moment, so that a snapshot or backup is of one instant.
 //!
 //! This is not `pause`: a frozen container stays "running" and has no events. Commands wait for the thaw instead of
 //! failing, and the time does not count against a health check's timeout or a stop's grace period.
@@ -45,7 +45,7 @@ impl Freezer {
     /// Waits until none of a container's volumes is frozen. None is frozen until the guards are dropped.
     pub(super) async fn admit_start(&self, entry: &Entry) -> Vec<OwnedRwLockReadGuard<()>> {
         let mut guards = Vec::new();
-        for name in volumes_of(entry) {
+        for name in written_volumes(entry) {
             guards.push(self.volumes.lock_shared(&name).await);
         }
         guards
@@ -81,7 +81,7 @@ impl Freezer {
             volume_guards.push(self.volumes.lock(name).await);
         }
         let mut entries = self.registry.all();
-        entries.retain(|entry| !volumes_of(entry).is_disjoint(&volumes));
+        entries.retain(|entry| !written_volumes(entry).is_disjoint(&volumes));
         entries.sort_by(|one, other| one.id.cmp(&other.id));
         let mut locked = Vec::new();
         for entry in &entries {
@@ -141,9 +141,10 @@ impl Freezer {
     }
 }
 
-fn volumes_of(entry: &Entry) -> BTreeSet<String> {
+fn written_volumes(entry: &Entry) -> BTreeSet<String> {
     let live = entry.live();
-    let volumes = live.record.config.mounts.iter().filter(|mount| mount.kind == Kind::Volume);
+    let volumes =
+        live.record.config.mounts.iter().filter(|mount| mount.kind == Kind::Volume && !mount.read_only);
     volumes.map(|mount| mount.source.clone()).collect()
 }
 

@@ -184,7 +184,7 @@ impl Engine {
         running
     }
 
-    /// Does `work` while the containers of these volumes are frozen and no other starts with them. `None` if it was
+    /// Does `work` while the containers that write these volumes are frozen and no other starts with them. `None` if it was
     /// aborted because a stop or another signal had waited too long.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use agent_base::events::Subject;
 use container_spec::task::STACK_LABEL;
@@ -40,6 +41,8 @@ pub enum ActKind {
     Trashed,
     /// An entry of the trash was deleted before its day was over.
     Evicted,
+    /// The containers that write the volume were frozen.
+    Frozen,
 }
 
 /// Something that this node did to the data of a volume.
@@ -75,19 +78,25 @@ impl Unreported {
     }
 
     async fn add(&self, act: Act) {
+        let is_stored = act.kind != ActKind::Frozen;
         {
             let mut acts = self.acts.lock();
             if acts.len() >= MAX_UNREPORTED {
-                acts.remove(0);
+                let oldest_freeze = acts.iter().position(|act| act.kind == ActKind::Frozen);
+                acts.remove(oldest_freeze.unwrap_or_default());
             }
             acts.push(act);
         }
-        self.save(Durability::Synced).await;
+        if is_stored {
+            self.save(Durability::Synced).await;
+        }
     }
 
     async fn save(&self, durability: Durability) {
         let _alone = self.saving.lock().await;
-        let acts = self.acts.lock().clone();
+        let mut acts = self.acts.lock().clone();
+        // An agent that is rolled back could not read them, and they say nothing about data.
+        acts.retain(|act| act.kind != ActKind::Frozen);
         if let Err(error) = self.table.put(UNREPORTED_KEY, &acts, durability).await {
             tracing::warn!(%error, "cannot store the events of volumes; a restart would lose them");
         }
@@ -108,6 +117,44 @@ impl Volumes {
         }
     }
 
+    /// Records that the writers of a volume were frozen, for `purpose`. With `tells_controllers`, also in the cluster's events.
+    pub async fn announce_freeze(
+        &self,
+        stored: &Stored,
+        lasted: Duration,
+        purpose: &str,
+        tells_controllers: bool,
+    ) {
+        let name = &stored.config.name;
+        let milliseconds = lasted.as_millis();
+        if let Some(events) = self.inner.told.get() {
+            let attributes = BTreeMap::from([
+                ("cause".to_owned(), purpose.to_owned()),
+                ("milliseconds".to_owned(), milliseconds.to_string()),
+            ]);
+            events.tell(Subject::Volume, "freeze", name, attributes);
+        }
+        if !tells_controllers {
+            return;
+        }
+
+        let act = Act {
+            id: self.next_act_id(),
+            kind: ActKind::Frozen,
+            volume: name.clone(),
+            stack: stored.config.labels.get(STACK_LABEL).cloned().unwrap_or_default(),
+            what: format!("had its writers frozen for {milliseconds} ms"),
+            cause: purpose.to_owned(),
+            undo: String::new(),
+        };
+        self.inner.unreported.add(act).await;
+        self.inner.changes.send_replace(());
+    }
+
+    fn next_act_id(&self) -> u64 {
+        agent_base::now_ms() * 1000 + self.inner.next.fetch_add(1, Ordering::Relaxed) % 1000
+    }
+
     pub(super) async fn announce_of(&self, stored: &Stored, effect: Effect<'_>, permit: Permit) {
         let name = &stored.config.name;
         if let Some(record) = self.entry(name).ok().and_then(|entry| entry.usable()) {
@@ -117,8 +164,7 @@ impl Volumes {
 
     /// `record` is as it was before the act.
     pub(super) async fn announce(&self, name: &str, record: &Record, effect: Effect<'_>, permit: Permit) {
-        let id = agent_base::now_ms() * 1000 + self.inner.next.fetch_add(1, Ordering::Relaxed) % 1000;
-        let act = describe(id, name, record, effect, permit);
+        let act = describe(self.next_act_id(), name, record, effect, permit);
 
         if let Some(events) = self.inner.told.get() {
             let attributes = BTreeMap::from([

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use agent_runtime::keeper::boot_ms;
 use agent_volume::image::Image;
+use agent_volume::snapshots::Snapshots;
 use serde::{Deserialize, Serialize};
 
 use super::driver::Store;
@@ -63,6 +64,16 @@ impl Stored {
     /// Whether its data is in the engine's directory, and not with a plugin or a device.
     pub fn is_movable(&self) -> bool {
         self.config.driver.is_empty() && !self.config.options.contains_key("device")
+    }
+
+    /// Its snapshots. Those of an image need it mounted.
+    pub fn snapshots(&self) -> Snapshots {
+        if self.is_image { Snapshots::of_image(&self.image) } else { Snapshots::of_directory(&self.dir) }
+    }
+
+    /// Whether snapshots of it can be taken.
+    pub fn can_have_snapshots(&self) -> bool {
+        self.is_movable() && self.snapshots().are_possible()
     }
 }
 

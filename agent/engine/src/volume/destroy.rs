@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use agent_volume::image::Image;
+use agent_volume::snapshots::Snapshots;
 use agent_volume::{Driver as _, plugin};
 use data_gate::Permit;
 use disk::{Level, Room};
@@ -138,7 +139,7 @@ impl Volumes {
         .await
     }
 
-    /// From now on the volume's data is its image, and its directory is deleted.
+    /// From now on the volume's data is its image, and its directory is deleted with its snapshots.
     pub async fn switch_to_image(&self, name: &str, _permit: Permit) -> Result<(), VolumeError> {
         self.change(name, |record| {
             record.store = Store::Image;
@@ -146,8 +147,9 @@ impl Volumes {
         })
         .await?;
 
-        let old = self.of(name).join("data");
-        blocking(move || directory::delete(&old)).await
+        let dir = self.of(name);
+        blocking(move || directory::delete(&dir.join("data")).and(directory::delete(&dir.join("snapshots"))))
+            .await
     }
 
     /// Deletes an image that was to take the place of a volume's directory.
@@ -158,7 +160,7 @@ impl Volumes {
     /// Deletes the live data in a volume's image, if there is any. Its snapshots stay.
     pub async fn delete_live_data(&self, stored: &Stored, permit: Permit) -> Result<(), VolumeError> {
         if stored.image.live().exists() {
-            stored.image.delete_live().await?;
+            Snapshots::of_image(&stored.image).delete_live().await?;
             self.announce_of(stored, Effect::Demoted, permit).await;
         }
         Ok(())
@@ -171,7 +173,7 @@ impl Volumes {
         snapshot: &str,
         _permit: Permit,
     ) -> Result<(), VolumeError> {
-        Ok(stored.image.promote(snapshot).await?)
+        Ok(Snapshots::of_image(&stored.image).promote(snapshot).await?)
     }
 
     /// Deletes the snapshot that has the name `snapshot` on the disk, and `label` for users.
@@ -182,7 +184,7 @@ impl Volumes {
         label: &str,
         permit: Permit,
     ) -> Result<(), VolumeError> {
-        stored.image.delete_snapshots(&[snapshot.to_owned()]).await?;
+        stored.snapshots().delete(&[snapshot.to_owned()]).await?;
         self.announce_of(stored, Effect::SnapshotDeleted { label }, permit).await;
         Ok(())
     }
@@ -194,7 +196,7 @@ impl Volumes {
         snapshots: &[String],
         _permit: Permit,
     ) -> Result<(), VolumeError> {
-        Ok(stored.image.delete_snapshots(snapshots).await?)
+        Ok(stored.snapshots().delete(snapshots).await?)
     }
 
     /// Deletes each snapshot for which there is a permit, and those that were received only in part. It makes no events.
@@ -203,6 +205,6 @@ impl Volumes {
         stored: &Stored,
         permit_for: impl Fn(&str) -> Option<Permit>,
     ) -> Result<(), VolumeError> {
-        Ok(stored.image.prune(|snapshot| permit_for(snapshot).is_none()).await?)
+        Ok(stored.snapshots().prune(|snapshot| permit_for(snapshot).is_none()).await?)
     }
 }

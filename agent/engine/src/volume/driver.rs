@@ -20,7 +20,7 @@ pub(super) enum Store {
     /// In a directory of the engine, or in what the options mount there.
     #[default]
     Local,
-    /// In a btrfs image.
+    /// In an image, with XFS or btrfs.
     Image,
     /// With this plugin.
     Plugin(String),

@@ -1,10 +1,11 @@
-//! Images on the real kernel. Each test is a way in which a plain btrfs on a loop device loses data or gets stuck.
+//! Images with btrfs, on the real kernel. Each test is a way in which a plain btrfs on a loop device loses data or gets stuck.
 #![expect(clippy::disallowed_methods, reason = "these tests are of the functions that delete")]
 
 use std::io::Write;
 use std::process::Command;
 
 use super::*;
+use crate::snapshots::{Encoding, Snapshots};
 
 const SIZE: u64 = 256 << 20;
 
@@ -18,7 +19,7 @@ impl Scratch {
     async fn new() -> Self {
         let dir = tempfile::tempdir_in("/var/tmp").unwrap();
         let image = Image::at(dir.path());
-        image.format(SIZE).await.unwrap();
+        image.format(Filesystem::Btrfs, SIZE).await.unwrap();
         Self { image, dir }
     }
 
@@ -42,6 +43,10 @@ impl Scratch {
         Self { image, dir }
     }
 
+    fn snapshots(&self) -> Snapshots {
+        Snapshots::of_image(&self.image)
+    }
+
     fn sh(&self, script: &str) -> String {
         let output =
             Command::new("sh").args(["-ec", script]).current_dir(self.image.live()).output().unwrap();
@@ -59,7 +64,7 @@ impl Scratch {
     }
 
     async fn send_to(&self, other: &Self, name: &str, parent: Option<&str>) -> Result<(), Error> {
-        other.image.receive(name, &self.stream(name, parent).await).await
+        other.snapshots().receive(name, parent, Encoding::Btrfs, &self.stream(name, parent).await).await
     }
 }
 
@@ -72,52 +77,17 @@ impl Drop for Scratch {
 }
 
 #[tokio::test]
-async fn the_driver_passes_the_suite() {
-    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
-    crate::suite::run(&ImageDriver { size: SIZE }, &Spec { dir: dir.path().join("v"), ..Spec::default() })
-        .await;
-}
-
-#[tokio::test]
-async fn the_file_stays_allocated_through_fstrim_and_growth() {
-    let scratch = Scratch::live().await;
-    let allocated = || fs::metadata(scratch.image.file()).unwrap().blocks() * 512;
-    scratch.sh("head -c 20M /dev/urandom >f; sync -f .; rm f; sync -f .; fstrim . || true");
-    assert!(allocated() >= SIZE, "{}", allocated());
-    scratch.image.grow(2 * SIZE).await.unwrap();
-    assert!(allocated() >= 2 * SIZE, "{}", allocated());
-    scratch.sh("fallocate -l 300M f");
-    let error = scratch.image.grow(1 << 43).await.unwrap_err();
-    assert!(error.to_string().contains("no room"), "{error}");
-    assert_eq!(scratch.image.size(), Some(2 * SIZE));
-}
-
-#[tokio::test]
 async fn a_volume_keeps_working_when_the_disk_of_its_host_is_full() {
     let dir = tempfile::tempdir_in("/var/tmp").unwrap();
     rustix::mount::mount("tmpfs", dir.path(), "tmpfs", MountFlags::empty(), c"size=400m").unwrap();
     let scratch = Scratch { image: Image::at(dir.path()), dir };
-    let error = scratch.image.format(2 * SIZE).await.unwrap_err();
+    let error = scratch.image.format(Filesystem::Btrfs, 2 * SIZE).await.unwrap_err();
     assert!(error.to_string().contains("no room"), "{error}");
-    scratch.image.format(SIZE).await.unwrap();
+    scratch.image.format(Filesystem::Btrfs, SIZE).await.unwrap();
     scratch.image.create_live().await.unwrap();
     let mut filler = File::create(scratch.dir.path().join("filler")).unwrap();
     while filler.write_all(&[7; 1 << 16]).is_ok() {}
     scratch.sh("dd if=/dev/zero of=f bs=1M count=150 conv=fsync");
-}
-
-#[tokio::test]
-async fn a_full_volume_can_still_be_snapshotted_and_sent() {
-    let source = Scratch::live().await;
-    let mut file = File::create(source.image.live().join("filler")).unwrap();
-    while file.write_all(&[7; 1 << 16]).is_ok() {}
-    tool::sync(&source.image.root()).await.unwrap();
-    let length = file.metadata().unwrap().len();
-    assert!(length < SIZE && source.image.used().unwrap() > SIZE / 100 * 95, "{length}");
-    source.image.snapshot("1").await.unwrap();
-    let target = Scratch::new().await;
-    source.send_to(&target, "1", None).await.unwrap();
-    assert_eq!(fs::metadata(target.image.snapshot_path("1").join("filler")).unwrap().len(), length);
 }
 
 #[tokio::test]
@@ -131,7 +101,7 @@ async fn overwrites_do_not_fill_a_volume_that_has_room_for_twice_its_data() {
 async fn a_nested_subvolume_is_refused_and_not_left_out() {
     let scratch = Scratch::live().await;
     scratch.sh("btrfs subvolume create inner");
-    let error = scratch.image.snapshot("1").await.unwrap_err();
+    let error = scratch.snapshots().take("1").await.unwrap_err();
     assert!(error.to_string().contains("\"inner\""), "{error}");
 }
 
@@ -139,23 +109,23 @@ async fn a_nested_subvolume_is_refused_and_not_left_out() {
 async fn a_cut_stream_is_never_promoted() {
     let source = Scratch::live().await;
     source.sh("head -c 4M /dev/urandom >f");
-    source.image.snapshot("1").await.unwrap();
+    source.snapshots().take("1").await.unwrap();
     let stream = source.stream("1", None).await;
     File::options().write(true).open(&stream).unwrap().set_len(1 << 20).unwrap();
     let target = Scratch::new().await;
-    assert!(target.image.receive("1", &stream).await.is_err());
+    assert!(target.snapshots().receive("1", None, Encoding::Btrfs, &stream).await.is_err());
     // As a receiver leaves it that is killed.
     BTRFS
         .command()
         .unwrap()
         .args(["subvolume", "create"])
-        .arg(target.image.snapshot_path("1"))
+        .arg(target.snapshots().path("1"))
         .output()
         .await
         .unwrap();
-    assert!(target.image.promote("1").await.is_err() && !target.image.live().exists());
-    target.image.prune(|_| true).await.unwrap();
-    assert!(!target.image.snapshot_path("1").exists());
+    assert!(target.snapshots().promote("1").await.is_err() && !target.image.live().exists());
+    target.snapshots().prune(|_| true).await.unwrap();
+    assert!(!target.snapshots().path("1").exists());
 }
 
 #[tokio::test]
@@ -163,22 +133,22 @@ async fn metadata_arrives_and_reflinked_data_finds_its_way_back() {
     let first = Scratch::live().await;
     first.sh(crate::rsync::tests::ODD_FILES);
     first.sh("head -c 4M /dev/urandom >original");
-    first.image.snapshot("1").await.unwrap();
-    first.image.snapshot("2").await.unwrap();
+    first.snapshots().take("1").await.unwrap();
+    first.snapshots().take("2").await.unwrap();
     assert_eq!(first.image.difference("2", Some("1")).await.unwrap(), 0);
     let second = Scratch::new().await;
     first.send_to(&second, "1", None).await.unwrap();
-    second.image.promote("1").await.unwrap();
+    second.snapshots().promote("1").await.unwrap();
     assert_eq!(second.sh(crate::rsync::tests::DESCRIBE), first.sh(crate::rsync::tests::DESCRIBE));
 
     second.sh("cp --reflink=always original clone; head -c 1M /dev/urandom >new");
-    second.image.snapshot("3").await.unwrap();
+    second.snapshots().take("3").await.unwrap();
     assert!((1 << 20..2 << 20).contains(&second.image.difference("3", Some("1")).await.unwrap()));
     // btrfs-progs before 6.3 do not find the source of the clone; a whole stream always works.
     if second.send_to(&first, "3", Some("1")).await.is_err() {
         second.send_to(&first, "3", None).await.unwrap();
     }
-    first.image.promote("3").await.unwrap();
+    first.snapshots().promote("3").await.unwrap();
     first.sh("cmp original clone");
 }
 
@@ -186,7 +156,7 @@ async fn metadata_arrives_and_reflinked_data_finds_its_way_back() {
 async fn deleting_frees_the_loop_device_of_an_interrupted_mount() {
     let dir = tempfile::tempdir_in("/var/tmp").unwrap();
     let image = Image::at(dir.path());
-    format(&image.file(), SIZE).await.unwrap();
+    format(Filesystem::Btrfs, &image.file(), SIZE).await.unwrap();
     LOSETUP.command().unwrap().arg("--find").arg(image.file()).output().await.unwrap();
     image.delete().await.unwrap();
     let list = LOSETUP.command().unwrap().args(["--raw", "--output", "AUTOCLEAR,BACK-FILE"]);
@@ -211,7 +181,7 @@ async fn a_stream_that_ends_between_two_commands_is_no_snapshot() {
     const COMMAND_HEADER: usize = 10;
     let source = Scratch::live().await;
     source.sh("echo data >f");
-    source.image.snapshot("1").await.unwrap();
+    source.snapshots().take("1").await.unwrap();
     let stream = source.stream("1", None).await;
     let bytes = fs::read(&stream).unwrap();
     let first = u32::from_le_bytes(bytes[STREAM_HEADER..][..4].try_into().unwrap()) as usize;
@@ -219,7 +189,7 @@ async fn a_stream_that_ends_between_two_commands_is_no_snapshot() {
     let target = Scratch::new().await;
     let receive = BTRFS.command().unwrap().args(["receive", "-f"]).arg(stream);
     assert!(receive.arg(target.image.snapshots_dir()).output().await.is_err());
-    assert!(target.image.snapshot_path("1").exists() && target.image.snapshots().await.unwrap().is_empty());
+    assert!(target.snapshots().path("1").exists() && target.snapshots().list().await.unwrap().is_empty());
 }
 
 /// `btrfs receive` commits the read-only flag while the data of the files is still in memory.
@@ -227,7 +197,7 @@ async fn a_stream_that_ends_between_two_commands_is_no_snapshot() {
 async fn a_snapshot_that_was_not_synced_before_a_power_cut_is_received_again() {
     let source = Scratch::live().await;
     source.sh("echo data >f");
-    source.image.snapshot("1").await.unwrap();
+    source.snapshots().take("1").await.unwrap();
     let target = Scratch::live().await;
     // With the pipe open, the receiver waits for another stream after this one.
     let (reader, mut writer) = std::io::pipe().unwrap();
@@ -241,17 +211,17 @@ async fn a_snapshot_that_was_not_synced_before_a_power_cut_is_received_again() {
         drop(writer);
         disk
     };
-    let (received, rebooted) = tokio::join!(target.image.receive_from("1", reader.into()), power_cut);
+    let (received, rebooted) = tokio::join!(target.image.receive("1", reader.into()), power_cut);
     received.unwrap();
     let acknowledged = target.after_power_cut();
 
     rebooted.image.mount().await.unwrap();
-    let content = fs::read(rebooted.image.snapshot_path("1").join("f"));
-    assert!(rebooted.image.promote("1").await.is_err(), "it was promoted with {content:?}");
+    let content = fs::read(rebooted.snapshots().path("1").join("f"));
+    assert!(rebooted.snapshots().promote("1").await.is_err(), "it was promoted with {content:?}");
     source.send_to(&rebooted, "1", None).await.unwrap();
     for scratch in [rebooted, acknowledged] {
         scratch.image.mount().await.unwrap();
-        scratch.image.promote("1").await.unwrap();
+        scratch.snapshots().promote("1").await.unwrap();
         assert_eq!(scratch.sh("cat f"), "data\n");
     }
 }

@@ -101,7 +101,9 @@ fn of_stacks(call: &str) -> Option<Guard> {
         "Stacks/ChangeStack" => check::<v1::ChangeStackRequest>(|scope, it| {
             change_stack(scope, it.change.get_or_insert_default())
         })
-        .filter::<v1::ChangeStackResponse>(|scope, it| scope.scrub(&mut it.warnings)),
+        .filter::<v1::ChangeStackResponse>(|scope, it| {
+            scope.scrub(it.warnings.iter_mut().chain(it.without_snapshot.values_mut()));
+        }),
         "Stacks/CancelDeploy" => check::<v1::CancelDeployRequest>(|scope, it| scope.stack(&it.stack)),
         "Stacks/GetStack" => check::<v1::GetStackRequest>(|scope, it| scope.stack(&it.stack))
             .filter::<v1::GetStackResponse>(|scope, it| it.stack.iter_mut().for_each(|it| stack(scope, it)))

@@ -52,6 +52,9 @@ fn of_controllers(call: &str) -> Option<Guard> {
         "ClusterVolumes/ResizeClusterVolume" => {
             check::<v1::ResizeClusterVolumeRequest>(|scope, it| scope.volume(&it.name))
         }
+        "ClusterVolumes/ConvertVolume" => {
+            check::<v1::ConvertVolumeRequest>(|scope, it| scope.volume(&it.name))
+        }
         "ClusterVolumes/RemoveClusterVolume" => {
             check::<v1::RemoveClusterVolumeRequest>(|scope, it| scope.volume(&it.name))
         }

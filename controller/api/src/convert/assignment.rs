@@ -88,6 +88,7 @@ fn stack_rules(rules: StackRules) -> v1::StackRules {
         container_name: rules.container_name,
         new_paths: rules.new_paths,
         is_first_start: rules.is_first_start,
+        renews_snapshot: rules.renews_snapshot,
     }
 }
 

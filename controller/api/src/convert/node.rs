@@ -55,6 +55,7 @@ pub fn description(register: v1::Register, now: Timestamp) -> Result<NodeDescrip
         max_tasks: register.max_tasks,
         runs_32_bit: register.runs_32_bit,
         lacks_btrfs: register.lacks_btrfs,
+        lacks_xfs: register.lacks_xfs,
         cannot_copy_volumes: register.cannot_copy_volumes,
         cannot_back_up: register.cannot_back_up,
         host_id: match register.host_secret.as_str() {

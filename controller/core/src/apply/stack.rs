@@ -164,6 +164,14 @@ fn begin(stack: &mut Stack, revision: &StackRevision) -> Result<(), Refusal> {
         }
         (last.state, last.message) = (StackState::Failed, "the stack was removed meanwhile".to_owned());
     }
+
+    if revision.snapshot.is_some() {
+        let kept = stack.kept_snapshots();
+        for earlier in &mut stack.revisions {
+            earlier.snapshot.take_if(|snapshot| !kept.contains(&snapshot.name));
+        }
+    }
+
     let number = stack.revisions.last().map_or(1, |last| last.number + 1);
     stack.revisions.push(StackRevision { number, ..revision.clone() });
     if stack.revisions.len() > HISTORY {

@@ -21,12 +21,16 @@ fn record(node: &str, act: &DataAct) -> Record {
         ActKind::Deleted => "delete",
         ActKind::Trashed => "trash",
         ActKind::Evicted => "evict",
+        ActKind::Frozen => "freeze",
     };
     let record = Record::new("volume", &act.volume, action, &format!("{} on node {node}", act.what))
         .with("node", node)
-        .with("stack", &act.stack)
-        .with("undo", &act.undo);
+        .with("stack", &act.stack);
+    if act.kind == ActKind::Frozen {
+        return record.because(&act.cause);
+    }
 
+    let record = record.with("undo", &act.undo);
     let cause = format!("{}; undo: {}", act.cause, act.undo);
     if act.kind == ActKind::Evicted { record.warning(&cause) } else { record.because(&cause) }
 }

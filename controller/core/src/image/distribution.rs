@@ -85,10 +85,7 @@ pub fn public_twin<'a>(state: &'a State, image: &str) -> Option<&'a TaskSpec> {
 /// The containers of all revisions, each with the digest that its image was resolved to.
 fn revisions(state: &State) -> impl Iterator<Item = (&ContainerSpec, &Options, Option<&str>)> {
     let of_services = state.services().flat_map(|service| templates(state, service));
-    let contents = state.stacks().flat_map(|stack| {
-        let before = stack.rollout.iter().map(|rollout| &rollout.before);
-        stack.revisions.iter().map(|revision| &revision.content).chain(before)
-    });
+    let contents = state.stacks().flat_map(|stack| stack.contents());
     let of_stacks = contents.flat_map(|content| &content.services);
     of_services.map(|spec| (&spec.container, &spec.options, spec.digest.as_deref())).chain(
         of_stacks.map(|service| (&service.spec.container, &service.spec.options, service.digest.as_deref())),

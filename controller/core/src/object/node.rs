@@ -84,6 +84,9 @@ pub struct NodeDescription {
     /// It cannot hold volumes with a size.
     #[serde(skip_serializing_if = "is_zero")]
     pub lacks_btrfs: bool,
+    /// It keeps volumes with a size on btrfs, where commits are slower.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub lacks_xfs: bool,
     /// Volumes cannot be moved or copied to or from it.
     #[serde(skip_serializing_if = "is_zero")]
     pub cannot_copy_volumes: bool,
@@ -233,6 +236,7 @@ impl NodeDescription {
     #[must_use]
     pub fn generation(&self) -> u32 {
         match (self.disk_percent, self.clock_ahead_minutes, self.generic.is_empty()) {
+            _ if self.lacks_xfs => generation::REFLINKS,
             _ if self.clone().kept_since(COMPOSE) != *self => generation::UNDERLAY,
             _ if self.lacks_btrfs => generation::PROTECTION,
             _ if self.runs_32_bit => 11,
@@ -254,6 +258,7 @@ impl NodeDescription {
             self.is_outbound_only = false;
             self.host_id.clear();
         }
+        self.lacks_xfs &= generation >= generation::REFLINKS;
         self.lacks_btrfs &= generation >= generation::PROTECTION;
         self.runs_32_bit &= generation >= 11;
         if generation < 10 {

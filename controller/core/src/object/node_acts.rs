@@ -31,6 +31,8 @@ pub enum ActKind {
     Trashed,
     /// An entry of the trash was deleted before its day was over.
     Evicted,
+    /// The containers that write the volume were frozen. Since generation 23.
+    Frozen,
 }
 
 /// What is remembered of one node's acts.

@@ -72,6 +72,22 @@ pub struct StackRevision {
     /// `None` if its client did not know variables.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub variables: Option<variables::Deployed>,
+    /// The snapshot that was taken before it. Only a few revisions keep theirs. Since generation 23.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<DeploySnapshot>,
+}
+
+/// Programs and data of a stack as they were before a deploy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeploySnapshot {
+    /// Each of the volumes has a snapshot of this name.
+    pub name: String,
+    pub volumes: BTreeSet<String>,
+    /// The snapshot of these services' volumes is taken again between their old and their new task.
+    pub renewed_by: BTreeSet<String>,
+    /// The stack as it ran, changes by hand included.
+    pub content: Arc<StackContent>,
 }
 
 impl StackRevision {
@@ -310,14 +326,30 @@ impl Stack {
         }
     }
 
+    /// All that it runs or may return to.
+    pub fn contents(&self) -> impl Iterator<Item = &Arc<StackContent>> {
+        let before = self.rollout.iter().map(|rollout| &rollout.before);
+        let snapshots = self.revisions.iter().flat_map(|revision| &revision.snapshot);
+
+        let deployed = self.revisions.iter().map(|revision| &revision.content);
+        deployed.chain(before).chain(snapshots.map(|snapshot| &snapshot.content))
+    }
+
     /// The versions of secrets and configs that it runs with or may return to.
     pub fn files(&self) -> impl Iterator<Item = &TaskFile> {
-        let before = self.rollout.iter().map(|rollout| &rollout.before);
-        self.revisions
-            .iter()
-            .map(|revision| &revision.content)
-            .chain(before)
-            .flat_map(|content| &content.files)
+        self.contents().flat_map(|content| &content.files)
+    }
+
+    /// The snapshots that stay when another is taken: the last two, and the first since a deploy has worked. However often a
+    /// failing deploy is tried again, the data from before the first attempt is kept.
+    #[must_use]
+    pub fn kept_snapshots(&self) -> BTreeSet<String> {
+        let worked = self.current().map_or(0, |current| current.number);
+        let since = self.revisions.iter().filter(|revision| revision.number > worked);
+        let first = since.flat_map(|revision| &revision.snapshot).next();
+
+        let last = self.revisions.iter().rev().flat_map(|revision| &revision.snapshot).take(2);
+        last.chain(first).map(|snapshot| snapshot.name.clone()).collect()
     }
 }
 
@@ -327,6 +359,24 @@ impl StackService {
     #[must_use]
     pub fn is_pre_start(&self) -> bool {
         self.spec.mode.is_job() && self.spec.labels.contains_key(container_spec::task::PRE_START_LABEL)
+    }
+
+    /// Whether it is a job that a deploy runs. Any such job may change the stack's data.
+    #[must_use]
+    pub fn is_migration(&self) -> bool {
+        self.spec.mode.is_job() && self.spec.schedule.is_none()
+    }
+
+    /// Whether both run the same image with the same command.
+    #[must_use]
+    pub fn has_same_program(&self, other: &Self) -> bool {
+        let own = &self.spec.container;
+        let theirs = &other.spec.container;
+
+        self.digest == other.digest
+            && own.image == theirs.image
+            && own.entrypoint == theirs.entrypoint
+            && own.command == theirs.command
     }
 }
 

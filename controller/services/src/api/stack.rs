@@ -9,6 +9,8 @@ mod network;
 mod plan;
 mod preview;
 mod rights;
+mod rollback;
+mod snapshot;
 mod start_check;
 mod variables;
 
@@ -63,8 +65,10 @@ impl StacksApi {
 impl Stacks for StacksApi {
     async fn plan_stack(&self, request: Request<v1::PlanStackRequest>) -> Reply<v1::PlanStackResponse> {
         let caller = Caller::of(request.extensions())?;
-        let plan =
+        let mut plan =
             plan::plan(&self.context, &caller, request.into_inner().change.unwrap_or_default()).await?;
+        let snapshot_volumes = snapshot::describe(&self.context, &mut plan).await;
+
         let state = self.context.store.state();
         let differences = plan.revision.differences.iter().map(|difference| v1::StackDifference {
             has_data: plan.removes_writer(&state, difference),
@@ -76,6 +80,7 @@ impl Stacks for StacksApi {
             differences,
             warnings: plan.warnings,
             volumes: plan.data.places,
+            snapshot_volumes,
             knows_autoscale: true,
             knows_follow: true,
             generation: controller_core::GENERATION,
@@ -198,6 +203,9 @@ async fn change(
             return Err(Status::aborted(why));
         }
         left_data::check(context, caller, &plan).await?;
+        snapshot::take(context, &mut plan).await;
+        plan.stage_restore(context).await?;
+
         let _allocating = allocating.lock().await;
         if !plan.refresh(context)? {
             continue;
@@ -217,6 +225,7 @@ async fn begin(
 ) -> Result<v1::ChangeStackResponse, ApiError> {
     let revision = plan.revision.number;
     let warnings = plan.warnings.clone();
+    let without_snapshot = plan.without_snapshot.clone().into_iter().collect();
     // Where data is stays true, whatever becomes of the deploy.
     record::record_volumes(&context.volumes, std::mem::take(&mut plan.data)).await?;
     let extension = plan.extension();
@@ -225,10 +234,10 @@ async fn begin(
         for command in redeploy.into_iter().chain(extension) {
             context.store.propose_as(caller, command).await?;
         }
-        return Ok(v1::ChangeStackResponse { revision: 0, warnings });
+        return Ok(v1::ChangeStackResponse { revision: 0, warnings, without_snapshot });
     };
     context.store.propose_as(caller, command).await?;
-    Ok(v1::ChangeStackResponse { revision, warnings })
+    Ok(v1::ChangeStackResponse { revision, warnings, without_snapshot })
 }
 
 /// Answers the number of the revision that is undone.

@@ -1,6 +1,7 @@
 //! The ClusterVolumes service. Each change is one command; the leader and the nodes carry it out afterwards.
 
 pub mod check;
+mod conversion;
 mod create;
 pub(super) mod replace;
 
@@ -137,6 +138,15 @@ impl ClusterVolumes for Context {
         let options = Options { size: Some(size_bytes), ..find(&self.store.state(), &name)?.options.clone() };
         self.change(&caller, VolumeChange::Configure { name, options }).await?;
         Ok(Response::new(v1::ResizeClusterVolumeResponse {}))
+    }
+
+    async fn convert_volume(
+        &self,
+        request: Request<v1::ConvertVolumeRequest>,
+    ) -> Reply<v1::ConvertVolumeResponse> {
+        let caller = Caller::of(request.extensions())?;
+        self.change(&caller, conversion::convert(self, request.into_inner()).await?).await?;
+        Ok(Response::new(v1::ConvertVolumeResponse {}))
     }
 
     async fn replace_volume(

@@ -22,7 +22,7 @@ pub(crate) fn replacement(state: &State, node: &Node, name: &str, from: String) 
 
     #[expect(
         clippy::disallowed_methods,
-        reason = "the requests RestoreBackup and ReplaceVolume, and `controller restore`"
+        reason = "the requests Restore, ReplaceVolume and ConvertVolume, a rollback with data, and `controller restore`"
     )]
     let permit = data_gate::Permit::for_command(data_gate::Command::Replace);
     Replacement { node: node.id, from, volume, replaces, permitted: permit.into() }
@@ -37,11 +37,23 @@ pub(crate) async fn stage(
 ) -> Result<Replacement, ApiError> {
     let planned = replacement(state, node, &origin.volume, String::new());
     let request = v1::StageVolumeRequest {
-        name: origin.volume.clone(),
-        size_bytes: planned.volume.size.unwrap_or_default(),
         secret: super::secret(&context.ca, state, &origin.secret).filter(|_| origin.is_backup),
         origin: Some(origin),
+        ..v1::StageVolumeRequest::default()
     };
+    stage_as(context, node, planned, request).await
+}
+
+/// Has a node fill the entry of its trash that `planned` is to take. The request gets its name and size from that.
+pub(crate) async fn stage_as(
+    context: &Context,
+    node: &Node,
+    planned: Replacement,
+    mut request: v1::StageVolumeRequest,
+) -> Result<Replacement, ApiError> {
+    request.name.clone_from(&planned.volume.name);
+    request.size_bytes = planned.volume.size.unwrap_or_default();
+
     let staged = node::client(context, node)?.stage_volume(request).await.map_err(|status| {
         refused(format!("volume {} on node {}: {}", planned.volume.name, node.name, status.message()))
     })?;

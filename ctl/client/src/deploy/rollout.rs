@@ -69,6 +69,12 @@ impl Rollout {
             return Ok(stack);
         };
         let next = match failed.state() {
+            _ if restores_data(failed) => {
+                format!("the volumes are back at their snapshot; {}", self.see_tasks())
+            }
+            State::RolledBack if !failed.snapshot.is_empty() => {
+                "its services were rolled back, and its data is as the deploy has left it".to_owned()
+            }
             State::RolledBack => "all of it was rolled back; the stack is as it was before".to_owned(),
             _ if stack.revisions.iter().all(|revision| revision.state() != State::Deployed) => format!(
                 "its services stay as they are; deploy again, or remove them:  ctl stack rm {}",
@@ -88,7 +94,9 @@ impl Rollout {
             error = error
                 .hint(format!("the whole log:  ctl stack logs --revision {} {}", self.revision, self.stack));
         }
-        Err(error.hint(next))
+        error = error.hint(next);
+        error.hints.extend(ways_back(&stack, failed));
+        Err(error)
     }
 
     /// Waits until a cancelled revision is rolled back, and returns the stack as it runs then.
@@ -200,6 +208,35 @@ impl Rollout {
             }
         }
         lines
+    }
+}
+
+fn restores_data(revision: &StackRevision) -> bool {
+    revision.differences.iter().any(|difference| difference.kind == "volume")
+}
+
+/// The commands that undo what a failed deploy has done to data.
+fn ways_back(stack: &Stack, failed: &StackRevision) -> Vec<String> {
+    if failed.snapshot.is_empty() || failed.restores != 0 {
+        return Vec::new();
+    }
+    let name = &stack.name;
+    let last = format!("to return to program and data from before it:  ctl stack rollback --data {name}");
+
+    // The data may have been damaged by an earlier attempt.
+    let Some(worked) = stack.revisions.iter().rfind(|revision| revision.state() == State::Deployed) else {
+        return vec![last];
+    };
+    let first = stack.revisions.iter().find(|it| it.number > worked.number && !it.snapshot.is_empty());
+    match first.filter(|first| first.number != failed.number) {
+        Some(first) => vec![
+            format!(
+                "revision {} has failed too; to return to before that:  ctl stack rollback --data --to {} {name}",
+                first.number, worked.number
+            ),
+            format!("to undo only this attempt:  ctl stack rollback --data {name}"),
+        ],
+        None => vec![last],
     }
 }
 

@@ -21,6 +21,9 @@ pub struct Args {
     /// Also return to the volumes of that revision; by default services keep the data that they have
     #[arg(long)]
     volumes: bool,
+    /// Also return the data to the snapshot that was taken before the last deploy, or when the revision of --to ended
+    #[arg(long)]
+    data: bool,
     /// Whether to ask, and to wait.
     #[command(flatten)]
     flags: RolloutFlags,
@@ -40,7 +43,13 @@ pub struct CancelArgs {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.flags.check()?;
     let client = client::with_progress(global, Style::Auto);
-    let plan = deploy::plan_rollback(&client, &args.stack.find(global).await?, args.to, args.volumes).await?;
+    let name = args.stack.find(global).await?;
+
+    let plan = if args.data {
+        deploy::plan_rollback_with_data(&client, &name, args.to).await?
+    } else {
+        deploy::plan_rollback(&client, &name, args.to, args.volumes).await?
+    };
     change::carry_out(&client, plan, &args.flags, global.output, false).await?;
     Ok(ExitCode::SUCCESS)
 }

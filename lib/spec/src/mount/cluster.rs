@@ -86,6 +86,44 @@ pub struct Failover {
     pub lease: Duration,
 }
 
+/// The file system of a volume with a size.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Filesystem {
+    /// Commits are about as fast as in a directory. A snapshot freezes the writers, for longer the more files there are.
+    #[default]
+    Xfs,
+    /// Commits are about half as fast. A snapshot is atomic.
+    Btrfs,
+}
+
+impl Filesystem {
+    /// A smaller volume is not worth the 64 MiB of the log of XFS.
+    pub const MIN_XFS_SIZE: u64 = 512 << 20;
+
+    /// As the kernel and users call it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Xfs => "xfs",
+            Self::Btrfs => "btrfs",
+        }
+    }
+}
+
+impl std::fmt::Display for Filesystem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl std::str::FromStr for Filesystem {
+    type Err = ParseError;
+
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        let found = [Self::Xfs, Self::Btrfs].into_iter().find(|known| known.name() == text);
+        found.ok_or_else(|| format!("{text:.40?} is neither xfs nor btrfs").into())
+    }
+}
+
 /// Reads the size of a volume.
 pub fn size(text: &str) -> Result<u64, ParseError> {
     match notation::size(text)? {

@@ -1,7 +1,7 @@
 //! Plans a change of a stack by carrying all of it out on a copy of the State. What would be refused half-way is refused
 //! here, before anything has changed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use controller_api::access;
@@ -20,13 +20,16 @@ use controller_core::{
     StackService, StackState, StackStep, State, Timestamp, generation, is_of_stack, routes, try_apply,
 };
 use controller_routes::check;
+use controller_volumes::api::deploy_snapshot::Restore;
 use controller_volumes::api::{backup, cluster_volume, data};
 use controller_volumes::record;
 use proto::v1;
 use proto::v1::stack_change::To;
 use tonic::Status;
 
-use super::{compose, content, describe, folders, network, preview, rights, start_check, variables};
+use super::{
+    compose, content, describe, folders, network, preview, rights, rollback, snapshot, start_check, variables,
+};
 use crate::api::follow::{self, Update};
 use crate::{Context, deploy};
 
@@ -39,8 +42,12 @@ pub(super) struct Plan {
     pub(super) warnings: Vec<String>,
     /// Where its volumes and host paths are.
     pub(super) data: Survey,
-    before: StackContent,
-    pending: BTreeSet<String>,
+    pub(super) before: StackContent,
+    pub(super) pending: BTreeSet<String>,
+    /// The volumes at risk that have got no snapshot, and why.
+    pub(super) without_snapshot: BTreeMap<String, String>,
+    /// Of a rollback with data.
+    pub(super) restore: Option<Restore>,
     setup: Vec<Command>,
     new_ports: Vec<PublishedPort>,
 }
@@ -96,6 +103,14 @@ impl Plan {
             controller_core::apply(&mut state, command);
         }
         Ok(!compose::ports_in_use(&state).any(|taken| self.new_ports.iter().any(|port| port.overlaps(taken))))
+    }
+
+    /// For a rollback with data: has the nodes prepare the volumes, which are replaced when the revision begins.
+    pub(super) async fn stage_restore(&mut self, context: &Context) -> Result<(), ApiError> {
+        if let Some(restore) = &self.restore {
+            self.setup.push(restore.stage(&context.volumes, &context.store.state()).await?);
+        }
+        Ok(())
     }
 
     /// For a preview that is as wanted: its deploy still postpones its expiry.
@@ -204,6 +219,7 @@ pub(super) async fn plan(
         }
         To::Variables(_) => Goal::Variables,
         To::RollBack(number) => Goal::RollBack { number, with_volumes: change.roll_back_volumes },
+        To::RollBackWithData(number) => Goal::RollBackWithData { number },
         To::Remove(_) => Goal::Remove,
     };
     let mut plan = Box::pin(plan_goal(context, caller, change.stack, goal)).await?;
@@ -224,6 +240,7 @@ pub(crate) async fn plan_updates(
 ) -> Result<Option<Command>, Status> {
     let mut plan = plan_goal(context, &Caller::new(ADMIN), stack, Goal::Updates(updates)).await?;
     follow::USER.clone_into(&mut plan.revision.user);
+    snapshot::take(context, &mut plan).await;
     record::record_volumes(&context.volumes, std::mem::take(&mut plan.data)).await?;
     Ok(plan.into_command())
 }
@@ -244,6 +261,7 @@ enum Goal<'a> {
     Deploy { spec: v1::StackSpec, preview: Option<v1::PreviewRequest>, variables: Box<variables::Given> },
     Variables,
     RollBack { number: u64, with_volumes: bool },
+    RollBackWithData { number: u64 },
     Remove,
     Updates(&'a [Update]),
     StartCheck(Box<start_check::Prepared>),
@@ -256,13 +274,14 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
     admit(&state, caller, &name, is_removal)?;
     let stack = state.stack(&name).cloned();
     let stack = stack.as_deref();
-    let before = content::live(&state, &name);
-    let is_rollback = matches!(goal, Goal::RollBack { .. });
+    let mut before = content::live(&state, &name);
+    let is_rollback = matches!(goal, Goal::RollBack { .. } | Goal::RollBackWithData { .. });
     let mut trial = Trial { is_rollback, ..Trial::new(context, caller, &name, &state, at) };
     let number = stack.and_then(|stack| stack.revisions.last()).map_or(1, |last| last.number + 1);
     let mut revision =
         StackRevision { number, user: user_name(&state, caller), started_at: at, ..StackRevision::default() };
     let mut folders = Vec::new();
+    let mut restore = None;
     let mut wanted = match goal {
         Goal::Updates(updates) => {
             revision.commit = stack.and_then(Stack::live_commit).cloned();
@@ -289,20 +308,14 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
         }
         Goal::StartCheck(prepared) => start_check::content(&mut trial, &mut state, *prepared).await?,
         Goal::RollBack { number, with_volumes } => {
-            let earlier = earlier(&state, &name, number)?;
-            for service in &earlier.content.services {
-                let warnings = controller_registry::trust::admit_rollback(
-                    &context.registry,
-                    &service.spec,
-                    service.digest.as_deref(),
-                )
-                .await;
-                trial.warnings.extend(warnings.map_err(about("service", &service.spec.name))?);
-            }
-            revision.restores = Some(earlier.number);
-            revision.commit.clone_from(&earlier.commit);
-            revision.variables.clone_from(&earlier.variables);
-            content::rolled_back(&mut trial, &earlier.content, with_volumes)
+            rollback::to_revision(&mut trial, &mut revision, number, with_volumes).await?
+        }
+        Goal::RollBackWithData { number } => {
+            let (content, volumes) = rollback::with_data(&mut trial, &mut revision, &before, number).await?;
+            // Should this fail, the newer programs must not come back to the older data.
+            before = content.clone();
+            restore = Some(volumes);
+            content
         }
         Goal::Remove if stack.is_none() && before == StackContent::default() => {
             return Err(ApiError::unknown(&state, "stack", &name).into());
@@ -316,11 +329,24 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
     folders::check(&mut trial, &state, &wanted, folders).await?;
     let pending = differences.iter().map(|difference| difference.name.clone()).collect();
     differences.extend(describe::rest(&state, &before, &trial.state, &wanted, &name, is_removal));
+    differences.extend(restore.iter().flat_map(rollback::differences));
     revision.differences = differences.into();
     revision.content = Arc::new(wanted);
     let Trial { warnings, setup, new_ports, .. } = trial;
     let version = stack.map_or(0, |stack| stack.version);
-    Ok(Plan { stack: name, version, revision, warnings, data, before, pending, setup, new_ports })
+    Ok(Plan {
+        stack: name,
+        version,
+        revision,
+        warnings,
+        data,
+        before,
+        pending,
+        without_snapshot: BTreeMap::new(),
+        restore,
+        setup,
+        new_ports,
+    })
 }
 
 /// Plans the networks, services and data of the wanted content. Returns what happens to the services, and where the data is.
@@ -415,23 +441,6 @@ fn admit(state: &State, caller: &Caller, name: &str, is_removal: bool) -> Result
         }
         None => Ok(()),
     }
-}
-
-/// The revision to roll back to, if its secrets and configs are still there.
-fn earlier(state: &State, name: &str, number: u64) -> Result<StackRevision, Status> {
-    let stack = super::find(state, name)?;
-    let Some(revision) = stack.rollback_target((number != 0).then_some(number)) else {
-        let which = if number == 0 { "earlier revision".to_owned() } else { format!("revision {number}") };
-        let why =
-            format!("stack {name} has no {which} that was deployed; list them: ctl stack revisions {name}");
-        return Err(Status::not_found(why));
-    };
-    if revision.content.files.iter().any(|has| state.file(&has.file).is_none()) {
-        let why =
-            format!("a secret or config of revision {} was removed; deploy its file again", revision.number);
-        return Err(Status::failed_precondition(why));
-    }
-    Ok(revision.clone())
 }
 
 /// What happens to the services that stay or come. Those that go do so last, unless they hold a port or address that

@@ -43,10 +43,11 @@ async fn freeze(context: &Context, state: &State, name: &str) -> Option<String> 
         node.plan_volume_move(request).await
     })
     .await
-    .ok()?;
+    .ok()
+    .filter(|plan| !plan.has_snapshots)?;
     let seconds = Some(Duration::from_millis(plan.pause_ms)).filter(|pause| *pause >= LONG_FREEZE)?.as_secs();
     Some(format!(
-        "a backup of volume {name} freezes {} for about {seconds} s, to read {} MiB that change; with a size it is read from a snapshot instead",
+        "a backup of volume {name} freezes {} for about {seconds} s, to copy {} MiB that change; with a size it is read from a snapshot instead: see `ctl volume convert`",
         services.join(", "),
         plan.paused_bytes >> 20
     ))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use container_spec::mount::cluster::{Options, check_repository};
+use container_spec::mount::cluster::{Filesystem, Options, check_repository};
 use container_spec::mount::is_volume_name;
 use controller_api::error::ApiError;
 use controller_api::find::node as find_node;
@@ -134,7 +134,8 @@ fn emptiest<'a>(state: &'a State, options: &Options) -> Result<&'a Node, ApiErro
     let rank = |node: &&Node| {
         let is_unfit = node.description.agent_generation < generation::CLUSTER_VOLUME
             || ability::Ability::lacking(node, options).is_some();
-        (is_unfit, held(node), state.usage(&node.id).tasks)
+        let is_slower = node.description.lacks_xfs && options.size >= Some(Filesystem::MIN_XFS_SIZE);
+        (is_unfit, is_slower, held(node), state.usage(&node.id).tasks)
     };
     nodes.min_by_key(rank).ok_or_else(|| ApiError::Precondition("no node is ready and active".to_owned()))
 }

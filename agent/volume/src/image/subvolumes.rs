@@ -1,4 +1,5 @@
-//! The snapshots of an image: taking, sending, receiving and promoting them. The image is mounted for all of it.
+//! The snapshots of an image with btrfs, which are subvolumes. The image is mounted for all of it. Other crates reach them through
+//! [`crate::snapshots::Snapshots`].
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -9,8 +10,9 @@ use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use super::Image;
-use crate::Error;
 use crate::tool::{self, BTRFS, Running};
+use crate::tree::{Root, stream};
+use crate::{Error, reflink};
 
 /// About what one command of a stream takes, without its data.
 const COMMAND_BYTES: u64 = 64;
@@ -21,7 +23,7 @@ impl Image {
     }
 
     /// Where a snapshot is.
-    pub fn snapshot_path(&self, name: &str) -> PathBuf {
+    fn snapshot_path(&self, name: &str) -> PathBuf {
         self.snapshots_dir().join(name)
     }
 
@@ -32,7 +34,7 @@ impl Image {
     }
 
     /// The names of its complete snapshots, in the order of their names. One whose stream was cut off is still writable.
-    pub async fn snapshots(&self) -> Result<Vec<String>, Error> {
+    pub(crate) async fn subvolumes(&self) -> Result<Vec<String>, Error> {
         let mut names = self.read_only_snapshots().await?;
         names.retain(|name| matches!(self.unsynced_marker(name).try_exists(), Ok(false)));
         Ok(names)
@@ -50,7 +52,7 @@ impl Image {
     ///
     /// # Errors
     /// Names it.
-    pub async fn check_nested(&self) -> Result<(), Error> {
+    async fn check_nested(&self) -> Result<(), Error> {
         let listed = BTRFS.command()?.args(["subvolume", "list", "-o"]).arg(self.live()).output().await?;
         match listed.lines().next().and_then(|line| line.split_once(" path data/")) {
             None => Ok(()),
@@ -60,19 +62,11 @@ impl Image {
         }
     }
 
-    /// Takes a snapshot of the live data.
+    /// Takes a snapshot of the live data, at any path of the image.
     ///
     /// # Errors
-    /// As [`Image::check_nested`], or when btrfs fails.
-    pub async fn snapshot(&self, name: &str) -> Result<(), Error> {
-        self.snapshot_to(&self.snapshot_path(name)).await
-    }
-
-    /// As [`Image::snapshot`], at any path of the image.
-    ///
-    /// # Errors
-    /// As [`Image::snapshot`].
-    pub async fn snapshot_to(&self, path: &Path) -> Result<(), Error> {
+    /// If the live data has a subvolume inside it, or when btrfs fails.
+    pub(crate) async fn snapshot_to(&self, path: &Path) -> Result<(), Error> {
         self.check_nested().await?;
         self.clone_subvolume(&["-r"], &self.live(), path).await
     }
@@ -90,33 +84,13 @@ impl Image {
         }
     }
 
-    /// Replaces the live data by a writable clone of a snapshot, durably.
-    #[expect(clippy::disallowed_methods, reason = "it is itself disallowed")]
-    pub async fn promote(&self, name: &str) -> Result<(), Error> {
-        if !self.snapshots().await?.iter().any(|known| known == name) {
-            return Err(Error::Refused(format!("this node's copy has no complete snapshot {name}")));
-        }
-        self.delete_live().await?;
-        // The call commits its transaction.
+    /// Creates the live data, which does not exist, as a writable clone of a snapshot. The call commits its transaction.
+    pub(crate) async fn create_live_from(&self, name: &str) -> Result<(), Error> {
         self.clone_subvolume(&[], &self.snapshot_path(name), &self.live()).await
     }
 
-    /// Deletes the live data, if there is any.
-    pub async fn delete_live(&self) -> Result<(), Error> {
-        self.delete_existing(&[self.live()]).await
-    }
-
-    /// Deletes temporary subvolumes that [`Image::snapshot_to`] has made. It refuses the live data and real snapshots.
-    pub async fn delete_subvolumes(&self, paths: &[PathBuf]) -> Result<(), Error> {
-        for path in paths {
-            if path.starts_with(self.live()) || path.starts_with(self.snapshots_dir()) {
-                return Err(Error::Refused(format!("{} is not a temporary snapshot", path.display())));
-            }
-        }
-        self.delete_existing(paths).await
-    }
-
-    async fn delete_existing(&self, paths: &[PathBuf]) -> Result<(), Error> {
+    /// Deletes those of these subvolumes that exist.
+    pub(crate) async fn delete_subvolumes(&self, paths: &[PathBuf]) -> Result<(), Error> {
         let found: Vec<&PathBuf> = paths.iter().filter(|path| path.exists()).collect();
         if found.is_empty() {
             return Ok(());
@@ -132,21 +106,14 @@ impl Image {
         }
     }
 
-    /// Deletes all snapshots but those to be kept, and all that are not complete.
-    #[expect(clippy::disallowed_methods, reason = "it is itself disallowed")]
-    pub async fn prune(&self, keep: impl Fn(&str) -> bool) -> Result<(), Error> {
-        let mut kept = self.snapshots().await?;
-        kept.retain(|name| keep(name));
-        let dir = self.snapshots_dir();
-        let entries = fs::read_dir(&dir).map_err(Error::host("list", &dir))?.flatten();
-        let surplus = entries.filter(|entry| !kept.iter().any(|name| entry.file_name() == name.as_str()));
-        let names: Vec<String> = surplus.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-        self.delete_snapshots(&names).await
-    }
-
     /// Deletes those of these snapshots that exist.
-    pub async fn delete_snapshots(&self, names: &[String]) -> Result<(), Error> {
-        self.delete_existing(&names.iter().map(|name| self.snapshot_path(name)).collect::<Vec<_>>()).await?;
+    pub(crate) async fn delete_snapshots(&self, names: &[String]) -> Result<(), Error> {
+        let paths: Vec<PathBuf> = names.iter().map(|name| self.snapshot_path(name)).collect();
+        // To its reader, a subvolume that is deleted would look as if it had fewer files.
+        let _locks =
+            paths.iter().map(|path| reflink::lock_for_deletion(path)).collect::<Result<Vec<_>, _>>()?;
+
+        self.delete_subvolumes(&paths).await?;
         for name in names {
             // Most have none.
             let _ = fs::remove_file(self.unsynced_marker(name));
@@ -155,7 +122,7 @@ impl Image {
     }
 
     /// Waits until the space of deleted subvolumes is free again.
-    pub async fn reclaim(&self) -> Result<(), Error> {
+    pub(crate) async fn reclaim(&self) -> Result<(), Error> {
         // The first wakes the thread that frees it.
         BTRFS.command()?.args(["filesystem", "sync"]).arg(self.root()).output().await?;
         BTRFS.command()?.args(["subvolume", "sync"]).arg(self.root()).output().await?;
@@ -168,12 +135,12 @@ impl Image {
     }
 
     /// Starts to write a snapshot as a stream, or its difference from `parent`.
-    pub fn send(&self, name: &str, parent: Option<&str>) -> Result<Running, Error> {
+    pub(crate) fn send(&self, name: &str, parent: Option<&str>) -> Result<Running, Error> {
         BTRFS.command()?.args(["--quiet", "send"]).args(self.send_arguments(name, parent)).spawn()
     }
 
     /// About how long that stream would be, in bytes; 0 if nothing has changed.
-    pub async fn difference(&self, name: &str, parent: Option<&str>) -> Result<u64, Error> {
+    pub(crate) async fn difference(&self, name: &str, parent: Option<&str>) -> Result<u64, Error> {
         let (reader, writer) = std::io::pipe().map_err(Error::host("create a pipe for", &self.dir))?;
         // `send` dies of SIGPIPE if the reader has left right after the last command.
         let _open = reader.try_clone().map_err(Error::host("create a pipe for", &self.dir))?;
@@ -191,42 +158,65 @@ impl Image {
         Ok(bytes)
     }
 
-    /// Creates the snapshot `name` from a file with its stream, durably.
-    pub async fn receive(&self, name: &str, stream: &Path) -> Result<(), Error> {
-        let open = || File::open(stream).map_err(Error::host("open", stream));
-        match self.receive_from(name, open()?.into()).await {
-            Err(error) if error.is_full() => {
-                self.use_reserve().await?;
-                self.reclaim().await?;
-                self.receive_from(name, open()?.into()).await
-            }
-            other => other,
-        }
+    /// Creates the snapshot `name` from the output of `btrfs send`, durably.
+    pub(crate) async fn receive(&self, name: &str, input: OwnedFd) -> Result<(), Error> {
+        let receive = async {
+            // The stream names paths, and comes from another node.
+            let receive =
+                BTRFS.supervised()?.args(["--quiet", "receive", "--chroot"]).arg(self.snapshots_dir());
+            receive.stdin(input).stdout(Stdio::null()).spawn()?.finish().await
+        };
+        self.create_snapshot(name, receive).await
     }
 
-    /// As [`Image::receive`], from a stream that can be read only once. It does not make room in a full image.
-    ///
-    /// # Errors
-    /// As [`Image::receive`].
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "it deletes only what has arrived of the snapshot that it receives"
-    )]
-    pub async fn receive_from(&self, name: &str, stream: OwnedFd) -> Result<(), Error> {
+    /// As [`Image::receive`], from a stream of changes.
+    pub(crate) async fn receive_changes(
+        &self,
+        name: &str,
+        parent: Option<&str>,
+        input: OwnedFd,
+    ) -> Result<(), Error> {
+        let path = self.snapshot_path(name);
+        let receive = async {
+            match parent {
+                Some(parent) => self.clone_subvolume(&[], &self.snapshot_path(parent), &path).await?,
+                None => drop(BTRFS.command()?.args(["subvolume", "create"]).arg(&path).output().await?),
+            }
+
+            let tree = Root::open(&path).map_err(Error::host("open", &path))?;
+            tool::blocking("receive", &path, move |_| stream::apply(File::from(input), &tree)).await?;
+            tool::sync(&path).await?;
+            BTRFS
+                .command()?
+                .args(["property", "set", "-ts"])
+                .arg(&path)
+                .args(["ro", "true"])
+                .output()
+                .await
+                .map(drop)
+        };
+        self.create_snapshot(name, receive).await
+    }
+
+    /// `receive` leaves a read-only subvolume if it has got the whole snapshot.
+    async fn create_snapshot(
+        &self,
+        name: &str,
+        receive: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
         let partial = [name.to_owned()];
         self.delete_snapshots(&partial).await?;
         let marker = self.unsynced_marker(name);
         fs::write(&marker, "").map_err(Error::host("create", &marker))?;
-        // The stream names paths, and comes from another node.
-        let receive = BTRFS.supervised()?.args(["--quiet", "receive", "--chroot"]).arg(self.snapshots_dir());
-        let received = receive.stdin(stream).stdout(Stdio::null()).spawn()?.finish().await;
-        if received.is_err() {
+
+        if let Err(error) = Box::pin(receive).await {
             self.delete_snapshots(&partial).await?;
+            return Err(error);
         }
-        received?;
         if !self.read_only_snapshots().await?.iter().any(|known| known == name) {
             return Err(Error::Refused(format!("the stream did not hold all of snapshot {name}")));
         }
+
         tool::sync(&self.root()).await?;
         fs::remove_file(&marker).map_err(Error::host("delete", &marker))?;
         tool::sync(&self.root()).await

@@ -1,0 +1,250 @@
+//! Which deploys take a snapshot of their stack's volumes, and which snapshot a rollback with data returns to.
+//!
+//! All volumes get the snapshot before any service changes. A service goes on writing until its task is replaced, so the
+//! snapshot of its own volumes is taken again between its old and its new task, unless a migration may have run by then.
+
+use std::collections::BTreeSet;
+
+use container_spec::mount::Kind;
+
+use super::group::all_sources;
+use crate::generation::REFLINKS;
+use crate::object::{DeploySnapshot, Stack, StackContent, StackRevision, StackService, StackState};
+use crate::state::State;
+
+/// The snapshot that a deploy should take.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Wanted {
+    pub volumes: BTreeSet<String>,
+    /// The volumes that a new program writes itself, or all if a migration runs. The plan names those that get no snapshot.
+    pub at_risk: BTreeSet<String>,
+    /// See [`DeploySnapshot::renewed_by`].
+    pub renewed_by: BTreeSet<String>,
+}
+
+/// A change of a stack.
+#[derive(Clone, Copy, Debug)]
+pub struct Deploy<'a> {
+    pub stack: &'a str,
+    pub before: &'a StackContent,
+    pub after: &'a StackContent,
+    /// The services that are created or updated.
+    pub pending: &'a BTreeSet<String>,
+}
+
+/// `None` if the deploy runs no new program on the stack's data.
+#[must_use]
+pub fn wanted(state: &State, deploy: Deploy<'_>) -> Option<Wanted> {
+    if state.is_preview(deploy.stack) || !state.is_upgraded_to(REFLINKS) {
+        return None;
+    }
+    decide(deploy, |service| volumes_of(state, deploy.stack, service))
+}
+
+fn decide(deploy: Deploy<'_>, written_by: impl Fn(&StackService) -> BTreeSet<String>) -> Option<Wanted> {
+    let Deploy { before, after, pending, .. } = deploy;
+    let is_new_program = |service: &&StackService| {
+        let is_same = before.service(&service.spec.name).is_some_and(|old| old.has_same_program(service));
+        pending.contains(&service.spec.name) && (service.is_migration() || !is_same)
+    };
+    let changed: Vec<&StackService> = after.services.iter().filter(is_new_program).collect();
+    if changed.is_empty() {
+        return None;
+    }
+
+    let volumes = before.services.iter().chain(&after.services).flat_map(&written_by).collect();
+    let mut wanted = Wanted { volumes, ..Wanted::default() };
+    let migrations = changed.iter().filter(|service| service.is_migration());
+    let migrations: Vec<_> = migrations.map(|job| (&job.spec.name, dependencies(after, job))).collect();
+    let mut reaches_data = !migrations.is_empty();
+    if reaches_data {
+        wanted.at_risk.clone_from(&wanted.volumes);
+    }
+
+    for service in changed {
+        let name = &service.spec.name;
+        let own = written_by(service);
+        let precedes_migrations =
+            migrations.iter().all(|(job, earlier)| *job == name || earlier.contains(name.as_str()));
+        if !own.is_empty() && precedes_migrations {
+            wanted.renewed_by.insert(name.clone());
+        }
+
+        // An application may migrate its database when it starts.
+        let mut others = dependencies(after, service).into_iter().filter_map(|other| after.service(other));
+        reaches_data = reaches_data || !own.is_empty() || others.any(|other| !written_by(other).is_empty());
+        wanted.at_risk.extend(own);
+    }
+
+    if !reaches_data || wanted.volumes.is_empty() {
+        return None;
+    }
+    Some(wanted)
+}
+
+/// The names of all services that are deployed before this one.
+fn dependencies<'a>(content: &'a StackContent, service: &'a StackService) -> BTreeSet<&'a str> {
+    let mut found = BTreeSet::new();
+    let mut open = vec![service];
+    while let Some(next) = open.pop() {
+        for dependency in &next.depends_on {
+            if found.insert(dependency.service.as_str()) {
+                open.extend(content.service(&dependency.service));
+            }
+        }
+    }
+    found
+}
+
+/// The existing volumes that a service writes, without those of other stacks.
+#[must_use]
+pub fn volumes_of(state: &State, stack: &str, service: &StackService) -> BTreeSet<String> {
+    let spec = &service.spec;
+    let mut names = BTreeSet::new();
+    if spec.mode.is_global() {
+        return names;
+    }
+
+    for source in all_sources(spec) {
+        if source.mount.kind == Kind::Volume && source.pins() && source.mount.writes_data() {
+            names.insert(source.name);
+        }
+    }
+    for slot in 1..=spec.max_replicas().max(1) {
+        let anonymous = state.slot_locations(&spec.name, slot);
+        let mounted = anonymous.filter(|record| !super::is_covered(state, record, &spec.options));
+        names.extend(mounted.map(|record| record.name.clone()));
+    }
+
+    names.retain(|name| {
+        let has_data = state.volume(name).is_some_and(|volume| !volume.is_new() && volume.is_on_own_disk());
+        has_data && super::plan::other_owner(state, stack, name).is_none()
+    });
+    names
+}
+
+/// The name of the snapshot that is to be taken again before a task of this service starts.
+pub(crate) fn renewed_by<'a>(stack: &'a Stack, service: &str) -> Option<&'a str> {
+    let revision = stack.revisions.last()?;
+    let snapshot = revision.snapshot.as_ref()?;
+    let has_its_turn = stack.rollout.as_ref()?.applied.contains_key(service);
+
+    if revision.state != StackState::Deploying || !has_its_turn || !snapshot.renewed_by.contains(service) {
+        return None;
+    }
+    Some(&snapshot.name)
+}
+
+/// A state of a stack that a rollback with data can return to.
+#[derive(Clone, Copy, Debug)]
+pub struct RestorePoint<'a> {
+    /// The revision before which the snapshot was taken.
+    pub before: &'a StackRevision,
+    /// The revision that was deployed at that time.
+    pub deployed: Option<&'a StackRevision>,
+    pub snapshot: &'a DeploySnapshot,
+}
+
+/// Oldest first.
+pub fn restore_points(stack: &Stack) -> impl DoubleEndedIterator<Item = RestorePoint<'_>> {
+    stack.revisions.iter().filter_map(|before| {
+        let deployed = stack.deployed().find(|earlier| earlier.number < before.number);
+        Some(RestorePoint { before, deployed, snapshot: before.snapshot.as_ref()? })
+    })
+}
+
+/// The first snapshot after revision `to`; without one, that of the last deploy. The snapshot before a rollback is passed
+/// over then, because it has what somebody wanted to undo.
+#[must_use]
+pub fn restore_point(stack: &Stack, to: Option<u64>) -> Option<RestorePoint<'_>> {
+    let mut points = restore_points(stack);
+    match to {
+        Some(number) => points.find(|point| point.deployed.is_some_and(|deployed| deployed.number == number)),
+        None => points.rfind(|point| point.before.restores.is_none()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::object::Dependency;
+    use crate::spec::Mode;
+
+    /// `db` and `files` write volumes of their names. `web` and `migrate` depend on `db`, and `files` on `migrate`.
+    fn content(new_images: &[&str]) -> StackContent {
+        let mut content = StackContent::default();
+        for (name, after) in
+            [("db", ""), ("migrate", "db"), ("web", "db"), ("files", "migrate"), ("cache", "")]
+        {
+            let mut service = StackService::default();
+            service.spec.name = name.to_owned();
+            service.spec.container.image = if new_images.contains(&name) { "new" } else { "old" }.to_owned();
+            if name == "migrate" {
+                service.spec.mode = Mode::ReplicatedJob;
+            }
+            if !after.is_empty() {
+                service.depends_on.push(Dependency { service: after.to_owned(), ..Dependency::default() });
+            }
+            content.services.push(service);
+        }
+        content
+    }
+
+    /// The volumes at risk, and the services that take the snapshot again.
+    fn decided(pending: &[&str], new_images: &[&str]) -> Option<String> {
+        let pending = pending.iter().map(ToString::to_string).collect();
+        let deploy =
+            Deploy { stack: "shop", before: &content(&[]), after: &content(new_images), pending: &pending };
+        let written_by = |service: &StackService| {
+            ["db", "files"].into_iter().filter(|name| *name == service.spec.name).map(str::to_owned).collect()
+        };
+
+        let wanted = decide(deploy, written_by)?;
+        assert_eq!(Vec::from_iter(wanted.volumes), ["db", "files"]);
+        Some(format!("{:?} {:?}", wanted.at_risk, wanted.renewed_by).replace('"', ""))
+    }
+
+    #[test]
+    fn only_a_new_program_that_can_reach_data_takes_a_snapshot() {
+        assert_eq!(decided(&["db"], &[]), None);
+        assert_eq!(decided(&["cache"], &["cache"]), None);
+
+        assert_eq!(decided(&["db"], &["db"]).unwrap(), "{db} {db}");
+        assert_eq!(decided(&["web"], &["web"]).unwrap(), "{} {}");
+        assert_eq!(decided(&["migrate"], &[]).unwrap(), "{db, files} {}");
+    }
+
+    #[test]
+    fn no_snapshot_is_taken_again_after_a_migration() {
+        let all = ["db", "migrate", "files"];
+        assert_eq!(decided(&all, &all).unwrap(), "{db, files} {db}");
+        assert_eq!(decided(&["db", "files"], &["db", "files"]).unwrap(), "{db, files} {db, files}");
+    }
+
+    fn history(states: &[StackState]) -> Stack {
+        let revision = |(number, state): (u64, &StackState)| {
+            let snapshot = DeploySnapshot { name: number.to_string(), ..DeploySnapshot::default() };
+            StackRevision { number, state: *state, snapshot: Some(snapshot), ..StackRevision::default() }
+        };
+        Stack { revisions: (1..).zip(states).map(revision).collect(), ..Stack::default() }
+    }
+
+    #[test]
+    fn the_data_from_before_the_first_failure_outlasts_further_attempts() {
+        use StackState::{Deployed, RolledBack};
+        let stack = history(&[Deployed, RolledBack, RolledBack, RolledBack, RolledBack]);
+
+        assert_eq!(Vec::from_iter(stack.kept_snapshots()), ["2", "4", "5"]);
+        assert_eq!(restore_point(&stack, Some(1)).unwrap().snapshot.name, "2");
+        assert_eq!(restore_point(&stack, None).unwrap().snapshot.name, "5");
+        assert!(restore_point(&stack, Some(2)).is_none());
+    }
+
+    #[test]
+    fn a_rollback_without_data_does_not_hide_the_deploy_that_it_undid() {
+        let mut stack = history(&[StackState::Deployed; 3]);
+        stack.revisions[2].restores = Some(1);
+
+        assert_eq!(restore_point(&stack, None).unwrap().snapshot.name, "2");
+    }
+}
