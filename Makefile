@@ -127,6 +127,7 @@ soak: ## Run races, 10,000 containers, killed controllers and power cuts; needs 
 	@SOAK_CYCLES=10000 $(CARGO) test --locked --workspace --test engine soak:: -- --nocapture
 	@ROADSTEAD_KILL_SECONDS=1200 ROADSTEAD_POWER_CUTS=300 $(CARGO) test --locked --workspace --test cluster control:: -- --nocapture
 	@ROADSTEAD_ROUNDS=20 $(CARGO) test --locked --workspace --test cluster -- volumes::moves::databases volumes::failover::a_power_cut
+	@ROADSTEAD_ROUNDS=50 $(CARGO) test --locked --workspace --test cluster volumes::databases::
 	@ROADSTEAD_SWEEP=1 $(CARGO) test --locked --workspace --test cluster volumes::sweep::
 	@RACE_STARTS=2000 $(CARGO) test --locked --workspace --test containers -- attacks::race --nocapture
 	@RACE_COPIES=500 $(CARGO) test --locked --workspace --test engine -- files::race --nocapture

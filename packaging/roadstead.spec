@@ -17,7 +17,7 @@ Builds, distributes and runs containers, on one host or many.
 
 %package agent
 Summary: Roadstead's container engine
-Requires: findutils rsync util-linux
+Requires: findutils rsync util-linux xfsprogs
 Requires(pre): /usr/sbin/useradd
 # RHEL has no btrfs, and restic only in EPEL.
 Recommends: btrfs-progs ca-certificates git-core restic roadstead-ctl

@@ -52,6 +52,17 @@ pub(crate) fn on_sized_disks(count: usize, mebibytes: u64, test: impl FnOnce(&mu
     with_app(dir.path(), count, PowerCuts::KeepWrites, |app| test(app, &disks));
 }
 
+/// As [`on_nodes`], with disks that have reflinks.
+pub(crate) fn on_xfs(count: usize, test: impl FnOnce(&mut App<'_>)) {
+    let dir = crate::scratch();
+    let make = |node| {
+        let image = dir.path().join(format!("n{node}.xfs"));
+        Disk::make_xfs(&image, &dir.path().join(format!("n{node}")), 4096)
+    };
+    let _disks: Vec<Disk> = (0..count).map(make).collect();
+    with_app(dir.path(), count, PowerCuts::KeepWrites, test);
+}
+
 fn with_app(dir: &Path, count: usize, power_cuts: PowerCuts, test: impl FnOnce(&mut App<'_>)) {
     let lan = Lan::new();
     let hosts = lan.hosts(count + 1);

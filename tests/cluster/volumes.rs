@@ -4,8 +4,11 @@
 mod backup_commands;
 mod backups;
 mod containers;
+mod databases;
+mod deploy_snapshots;
 mod drill;
 mod failover;
+mod freezes;
 mod identity;
 mod lost_hosts;
 mod mounts;
@@ -15,6 +18,7 @@ mod owners;
 mod passwords;
 mod plugins;
 mod recovery;
+mod reflinks;
 mod repositories;
 mod restorable;
 mod short_disk;
@@ -25,4 +29,4 @@ mod transfers;
 mod undo;
 mod writer;
 
-use crate::app::{App, TASK, TIMEOUT, on_disks, on_nodes, rounds};
+use crate::app::{App, TASK, TIMEOUT, on_disks, on_nodes, on_xfs, rounds};

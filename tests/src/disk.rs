@@ -11,7 +11,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use crate::programs;
 use crate::trace::{Counted, Seen, Trace};
 
-/// ext4, mounted until it is dropped.
+/// ext4 or XFS, mounted until it is dropped.
 #[derive(Debug)]
 pub struct Disk {
     at: PathBuf,
@@ -27,6 +27,18 @@ impl Disk {
         let file = File::create(image).expect("the test's directory is writable");
         file.set_len(megabytes << 20).expect("there is room");
         programs::succeed(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(image));
+        Self::mount(image, at)
+    }
+
+    /// As [`Disk::make`], with XFS, which has reflinks.
+    ///
+    /// # Panics
+    /// As [`Disk::make`].
+    pub fn make_xfs(image: &Path, at: &Path, megabytes: u64) -> Self {
+        programs::need("mkfs.xfs", "xfsprogs");
+        let file = File::create(image).expect("the test's directory is writable");
+        file.set_len(megabytes << 20).expect("there is room");
+        programs::succeed(Command::new("mkfs.xfs").args(["-q", "-m", "reflink=1"]).arg(image));
         Self::mount(image, at)
     }
 

@@ -41,7 +41,11 @@ impl Database {
         }
     }
 
-    fn read(self, address: SocketAddr) -> io::Result<Vec<String>> {
+    /// The IDs that a server has.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub fn read(self, address: SocketAddr) -> io::Result<Vec<String>> {
         match self {
             Self::Postgres => postgres(address, "select id from t"),
             Self::Maria => mariadb(address, &["select id from t"]),
@@ -93,6 +97,11 @@ impl Writer {
     pub fn set_nodes(&self, nodes: &[&str]) {
         let address = |node: &&str| SocketAddr::new(node.parse().expect("an IP address"), self.port);
         self.shared.lock().nodes = nodes.iter().map(address).collect();
+    }
+
+    /// The IDs of all writes that were acknowledged so far.
+    pub fn acknowledged(&self) -> BTreeSet<u32> {
+        self.shared.lock().acknowledged.iter().map(|(id, _)| *id).collect()
     }
 
     /// Waits for a new write, and then looks for all that were acknowledged. Those after `may_lose` may be missing, and are

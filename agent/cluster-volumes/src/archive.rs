@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::serve::PIECE;
-use super::{ClusterVolumes, Fault};
+use super::{ClusterVolumes, Fault, check_here};
 
 type Piece = Result<ExportVolumeResponse, Status>;
 
@@ -90,15 +90,5 @@ impl ClusterVolumes {
             let sent = sink.send(Ok(ExportVolumeResponse { expected_bytes, data: piece })).await;
             sent.map_err(|_| Fault::interrupted("the caller is gone"))?;
         }
-    }
-}
-
-pub(crate) fn check_here(stored: &Stored) -> Result<(), Fault> {
-    match stored.is_movable() {
-        true => Ok(()),
-        false => Err(Fault::refused(format!(
-            "the data of volume {} is with its plugin or device",
-            stored.config.name
-        ))),
     }
 }

@@ -116,7 +116,7 @@ impl ClusterVolumes {
 
     /// Opens a volume's repositories, and finds the backup to build on.
     async fn open_part(&self, assigned: &Assigned, stored: Stored) -> Result<Part, Fault> {
-        super::archive::check_here(&stored)?;
+        super::check_here(&stored)?;
         let settings = repository::settings(assigned)?;
         let repository = self.open_for_backup(&assigned.name, settings).await.map_err(of_store)?;
 

@@ -11,46 +11,14 @@ use agent_engine::volume::{Mark, Role, Stored};
 use container_spec::mount::cluster::Filesystem;
 use data_gate::node;
 use proto::v1::VolumeAssignment;
-use serde::{Deserialize, Serialize};
 
+use super::conversion_source::Source;
 use super::holder::too_small;
 use super::round::mark;
 use super::{ClusterVolumes, Fault, freeze, snapshot_name};
 
-/// In the directory of an entry that has yet to catch up. It has a [`Source`].
-const FILE_NAME: &str = "converted-from";
 /// Of the snapshots that a conversion takes to copy the live data.
 const LABEL: &str = "before-convert";
-
-/// The data that an entry of the trash is a conversion of.
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Source {
-    id: u64,
-    epoch: u64,
-    /// As [`Mirror::since_ms`].
-    since_ms: u64,
-}
-
-impl Source {
-    fn write(self, entry: &Stored) -> Result<(), Error> {
-        let file = entry.dir.join(FILE_NAME);
-        let json = serde_json::to_vec(&self).unwrap_or_default();
-        disk::replace_file(&file, &json).map_err(Error::host("write", &file))
-    }
-
-    fn read(entry: &Stored) -> Result<Option<Self>, Error> {
-        let file = entry.dir.join(FILE_NAME);
-        match std::fs::read(&file) {
-            Ok(json) => Ok(Some(serde_json::from_slice(&json).map_err(Error::host("read", &file))?)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::host("read", &file)(error)),
-        }
-    }
-}
-
-pub(crate) fn is_conversion(entry: &Stored) -> bool {
-    entry.dir.join(FILE_NAME).exists()
-}
 
 /// Gives `target` the snapshots of `source` that users know, each as its difference from the one before.
 pub(crate) async fn copy_snapshots(source: &Snapshots, target: &Snapshots) -> Result<(), Error> {
@@ -162,8 +130,7 @@ impl ClusterVolumes {
         };
         let Err(fault) = Box::pin(catch_up).await else {
             problems::clear(&freeze::subject(name));
-            let file = entry.dir.join(FILE_NAME);
-            return Ok(disk::remove_file(&file).map_err(Error::host("delete", &file))?);
+            return Ok(Source::remove(entry)?);
         };
 
         let fault = too_small(fault, assigned.size_bytes);

@@ -16,6 +16,7 @@ mod backup_api;
 mod container_move;
 mod controllers;
 mod conversion;
+mod conversion_source;
 mod copy_age;
 mod deploy_snapshot;
 mod eviction;
@@ -209,6 +210,13 @@ struct Shared {
     failed_cleanups: Mutex<BTreeSet<String>>,
     mount_points: MountPoints,
     lineage: lineage::Lineage,
+}
+
+fn check_here(stored: &Stored) -> Result<(), Fault> {
+    if stored.is_movable() {
+        return Ok(());
+    }
+    Err(Fault::refused(format!("the data of volume {} is with its plugin or device", stored.config.name)))
 }
 
 fn on_disk(stored: Option<&Stored>) -> OnDisk {

@@ -14,7 +14,7 @@ use container_spec::mount::cluster::Filesystem;
 use disk::{Amount, Level, Room};
 use proto::v1::VolumeOrigin;
 
-use super::{ClusterVolumes, Fault, conversion};
+use super::{ClusterVolumes, Fault, conversion_source};
 
 /// Why data is written to a volume.
 #[derive(Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl ClusterVolumes {
     fn purpose(&self, target: &Stored) -> Purpose {
         let key = &target.config.name;
         match self.store().staging_of(key) {
-            Some((name, _)) if conversion::is_conversion(target) => Purpose {
+            Some((name, _)) if conversion_source::is_conversion(target) => Purpose {
                 what: format!("the conversion of volume {name} beside its current data"),
                 fills_trash: true,
             },

@@ -58,7 +58,7 @@ impl ClusterVolumes {
     /// Takes a snapshot for a user, and returns its name on the disk.
     pub(super) async fn snapshot(&self, volume: &str, label: &str) -> Result<String, Fault> {
         let (assigned, stored) = self.held(volume).await?;
-        super::archive::check_here(&stored)?;
+        super::check_here(&stored)?;
         if !stored.can_have_snapshots() {
             let way_on = if assigned.size_bytes == 0 {
                 format!(

@@ -9,7 +9,7 @@ mod view;
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use disk::{Amount, Level, Room};
@@ -18,7 +18,7 @@ pub use self::view::{View, unmount_stale};
 use crate::Error;
 use crate::reflink::{Captured, Partial};
 use crate::tool::{self, blocking};
-use crate::tree::{self, Kind, Listed, Listing, Root};
+use crate::tree::{self, Kind, Listed, Listing, Root, Time};
 
 /// The copies of files begin at multiples of this.
 const BLOCK_BYTES: u64 = 4096;
@@ -71,8 +71,7 @@ impl Instant {
 
         let file = live.read_listed(path, listed)?;
         file.read_exact_at(buffer, start)?;
-        let now = file.metadata()?;
-        if (now.ctime(), now.ctime_nsec()) != listed.changed {
+        if Time::ctime(&file.metadata()?) != listed.changed {
             return Err(io::Error::other("it has changed since the instant of the backup"));
         }
         Ok(())

@@ -20,7 +20,7 @@ use rustix::fs::{Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
 pub(crate) use self::blocks::copy_sparse;
-pub(crate) use self::listing::{Entry, Kind, Listed, Listing};
+pub(crate) use self::listing::{Entry, Kind, Listed, Listing, Time};
 pub(crate) use self::replica::Replica;
 
 /// The directory at the top of a tree. Paths below it are bytes without a leading slash; its own is empty.

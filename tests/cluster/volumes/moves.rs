@@ -9,7 +9,7 @@ const IMAGE: &str = "{driver: cluster, driver_opts: {size: 256m}}";
 #[test]
 fn databases_keep_every_acknowledged_write_from_node_to_node() {
     on_nodes(3, |app| {
-        let writers = writer::deploy(app, IMAGE, "");
+        let writers = writer::deploy(app, "{driver: cluster, driver_opts: {size: 512m}}", "");
         assert!(
             app.ctl(&format!(
                 "volume move app_postgres --dry-run --to n{}",
@@ -212,6 +212,10 @@ fn a_missing_program_is_named_and_the_task_keeps_running() {
             programs::succeed(app.cluster.nodes[to].command("sh").args(["-ec", script, program]));
         };
         hide("btrfs");
+        // A node with XFS alone holds volumes with a size too.
+        app.ctl(&format!("volume create --node n{to} --driver cluster --opt size=256m small"));
+        assert_eq!(app.volume("small")["cluster"]["filesystem"], "xfs");
+        hide("mkfs.xfs");
         app.refused(
             &format!("volume create --node n{to} --driver cluster --opt size=256m new"),
             "btrfs-progs",

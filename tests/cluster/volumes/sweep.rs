@@ -54,7 +54,7 @@ impl Sweep<'_, '_> {
     fn wrap_programs(&self, node: usize) {
         let wrapper = WRAPPER.replacen('\n', &format!("\nnode=n{node}\n"), 1);
         let script = r#"mkdir -p "$1"; cd "$1"
-            for name in btrfs mkfs.btrfs losetup rsync find; do printf %s "$0" >$name; chmod +x $name; done
+            for name in btrfs mkfs.btrfs mkfs.xfs losetup rsync find; do printf %s "$0" >$name; chmod +x $name; done
             mount --bind . /usr/local/sbin; mount --bind .. /usr/local/src"#;
         let mut sh = self.app.cluster.nodes[node].command("sh");
         programs::succeed(sh.args(["-ec", script, &wrapper]).arg(self.gate.join(node.to_string())));
@@ -193,4 +193,9 @@ fn a_directory_keeps_every_write_at_whatever_step_a_party_dies() {
 #[test]
 fn an_image_keeps_every_write_at_whatever_step_a_party_dies() {
     sweep("{driver: cluster, driver_opts: {size: 256m}}");
+}
+
+#[test]
+fn an_image_with_xfs_keeps_every_write_at_whatever_step_a_party_dies() {
+    sweep("{driver: cluster, driver_opts: {size: 512m}}");
 }

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use super::Instant;
 use crate::Error;
 use crate::tool::blocking;
-use crate::tree::{self, Kind, Listed, Listing};
+use crate::tree::{self, Kind, Listed, Listing, Time};
 
 const ROOT: u64 = 1;
 /// Nothing in a view changes.
@@ -187,7 +187,7 @@ impl Files {
     }
 }
 
-fn time((seconds, nanoseconds): (i64, i64)) -> SystemTime {
+fn time(Time { seconds, nanoseconds }: Time) -> SystemTime {
     let whole = Duration::from_secs(seconds.unsigned_abs());
     let second = if seconds < 0 { UNIX_EPOCH.checked_sub(whole) } else { UNIX_EPOCH.checked_add(whole) };
     let fraction = Duration::from_nanos(nanoseconds.unsigned_abs());

@@ -36,6 +36,20 @@ pub(crate) enum Kind {
     BlockDevice(u64),
 }
 
+/// The time of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Time {
+    /// Since 1970.
+    pub(crate) seconds: i64,
+    pub(crate) nanoseconds: i64,
+}
+
+impl Time {
+    pub(crate) fn ctime(found: &Metadata) -> Self {
+        Self { seconds: found.ctime(), nanoseconds: found.ctime_nsec() }
+    }
+}
+
 /// What a copy keeps of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
@@ -45,8 +59,7 @@ pub(crate) struct Entry {
     pub(crate) gid: u32,
     /// 0 unless it is a regular file.
     pub(crate) size: u64,
-    /// Seconds since 1970, and nanoseconds.
-    pub(crate) modified: (i64, i64),
+    pub(crate) modified: Time,
     /// Names and values, sorted.
     pub(crate) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
@@ -57,8 +70,8 @@ pub(crate) struct Listed {
     pub(crate) entry: Entry,
     pub(crate) device: u64,
     pub(crate) inode: u64,
-    /// Its ctime, as [`Entry::modified`].
-    pub(crate) changed: (i64, i64),
+    /// Its ctime.
+    pub(crate) changed: Time,
     pub(crate) links: u64,
     pub(crate) allocated_bytes: u64,
 }
@@ -149,14 +162,14 @@ impl Listing {
             uid: found.uid(),
             gid: found.gid(),
             size: if found.is_file() { found.len() } else { 0 },
-            modified: (found.mtime(), found.mtime_nsec()),
+            modified: Time { seconds: found.mtime(), nanoseconds: found.mtime_nsec() },
             xattrs: Vec::new(),
         };
         let mut listed = Listed {
             entry,
             device: found.dev(),
             inode: found.ino(),
-            changed: (found.ctime(), found.ctime_nsec()),
+            changed: Time::ctime(found),
             links: found.nlink(),
             allocated_bytes: found.blocks().saturating_mul(512),
         };
@@ -189,7 +202,7 @@ impl Listing {
 
     /// Whether the next change of a file will give it another ctime.
     pub(crate) fn is_settled(&self, listed: &Listed) -> bool {
-        listed.changed.0 < self.settled_before
+        listed.changed.seconds < self.settled_before
     }
 
     /// Whether inode numbers tell its files apart, which they do not across btrfs subvolumes. FUSE keeps 0 and 1 for itself.

@@ -131,7 +131,7 @@ impl<'a> Writer<'a> {
         if !location.symlink_metadata()?.is_symlink() {
             rustix::fs::chmod(&location, Mode::from_raw_mode(entry.mode & 0o7777))?;
         }
-        let modified = Timespec { tv_sec: entry.modified.0, tv_nsec: entry.modified.1 };
+        let modified = Timespec { tv_sec: entry.modified.seconds, tv_nsec: entry.modified.nanoseconds };
         let times = Timestamps { last_access: modified, last_modification: modified };
         Ok(rustix::fs::utimensat(&place.directory, &place.name, &times, AtFlags::SYMLINK_NOFOLLOW)?)
     }

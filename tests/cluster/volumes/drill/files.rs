@@ -36,7 +36,7 @@ const DRIVERS: [&str; 6] = [
     "",
     "driver: cluster,",
     "driver: cluster, driver_opts: {size: 256m},",
-    "driver: cluster, driver_opts: {size: 256m, copies: 1, every: 3s},",
+    "driver: cluster, driver_opts: {size: 512m, copies: 1, every: 3s},",
     "driver: cluster, driver_opts: {size: 256m, copies: 1, every: 3s, on-loss: restore, max-loss: 40s, lease: 10s},",
 ];
 

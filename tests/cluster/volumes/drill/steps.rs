@@ -91,6 +91,7 @@ pub(super) const STEPS: &[Step] = &[
     lines("drain", 2, &["node drain --yes NODE", "node activate NODE"]),
     lines("pause", 1, &["node pause NODE", "node update --label-add disk=ssd NODE", "node activate NODE"]),
     lines("resize", 1, &["volume resize VOLUME 300m"]),
+    lines("convert", 2, &["volume convert VOLUME --size 512m", "volume convert VOLUME --filesystem btrfs"]),
     lines("clone", 1, &["volume clone VOLUME spare", "volume rm spare"]),
     lines("secret", 1, &["secret update STACK_keys keys", "secret create spare keys", "secret rm spare"]),
     lines(
