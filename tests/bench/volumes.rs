@@ -1,5 +1,8 @@
 //! Volumes on two nodes: how long a move keeps PostgreSQL from taking writes, beside stopping it, `rsync` and starting it;
 //! pgbench on each kind of volume, beside a directory of the host; and the memory of a move at ten times the files.
+//! `ROADSTEAD_BENCH_VOLUMES` selects among `moves commits memory backups clones`.
+
+mod snapshots;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -46,9 +49,18 @@ pub(crate) fn print(dir: &Path) {
     for name in site.nodes() {
         site.ctl(&format!("image load -q --node {name} -i {}", archive.trim()));
     }
-    site.print_pauses();
-    site.print_pgbench();
-    site.print_memory();
+
+    let chosen = std::env::var("ROADSTEAD_BENCH_VOLUMES").unwrap_or_default();
+    for part in ["moves", "commits", "memory", "backups", "clones"] {
+        match part {
+            _ if !chosen.is_empty() && !chosen.contains(part) => {}
+            "moves" => site.print_pauses(),
+            "commits" => site.print_pgbench(),
+            "memory" => site.print_memory(),
+            "backups" => site.print_backups(),
+            _ => site.print_clone(&lan.host("three")),
+        }
+    }
     second.stop();
 }
 
@@ -97,8 +109,8 @@ impl Site<'_> {
         });
     }
 
-    /// The longest time between two acknowledged writes while `work` is done.
-    fn pause(&self, work: impl FnOnce()) -> Duration {
+    /// The longest time between two acknowledged writes while `work` is done, in a database of this scale.
+    fn pause(&self, scale: u32, work: impl FnOnce()) -> Duration {
         let address: SocketAddr = format!("{}:5432", self.host.address()).parse().expect("an address");
         let is_done = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&is_done);
@@ -106,7 +118,7 @@ impl Site<'_> {
             let mut longest = Duration::ZERO;
             let mut last = Instant::now();
             for turn in 0_u64.. {
-                let account = turn * 7_654_321 % (u64::from(LARGE) * 100_000) + 1;
+                let account = turn * 7_654_321 % (u64::from(scale) * 100_000) + 1;
                 let query =
                     format!("update pgbench_accounts set abalance = abalance + 1 where aid = {account}");
                 let is_last = seen.load(Ordering::Relaxed);
@@ -131,7 +143,7 @@ impl Site<'_> {
             "\nPostgreSQL with 2 GB of tables, under a write every {PACE:?}: the longest time without one"
         );
         let stopped = |work: &dyn Fn()| {
-            self.pause(|| {
+            self.pause(LARGE, || {
                 self.ctl("service scale db=0");
                 work();
                 self.ctl("service scale db=1");
@@ -141,7 +153,8 @@ impl Site<'_> {
             self.create_database("db", &format!("source=db,volume-driver=cluster{options}"), LARGE);
             self.ctl("service update --publish-add 5432:5432 --constraint-rm node.hostname!=two db");
             before();
-            let pauses: Vec<Duration> = (0..TURNS).map(|_| self.pause(|| self.move_over("db"))).collect();
+            let pauses: Vec<Duration> =
+                (0..TURNS).map(|_| self.pause(LARGE, || self.move_over("db"))).collect();
             self.remove_database("db");
             pauses
         };
@@ -174,28 +187,41 @@ impl Site<'_> {
         }
     }
 
+    fn pgbench(&self, name: &str, clients: u32, seconds: u32) -> f64 {
+        let said =
+            self.ctl(&format!("exec {name}.1 pgbench -U postgres -n -T {seconds} -c {clients} postgres"));
+        let rate = said.lines().find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
+        rate.expect("pgbench says its rate")
+    }
+
     fn print_pgbench(&self) {
         let folder = self.dev.root().join("plain");
         std::fs::create_dir(&folder).expect("/tmp is writable");
+        let sized = |name: &str| format!("source={name},volume-driver=cluster,volume-opt=size=4g");
         let kinds = [
             ("plain", format!("type=bind,source={}", folder.display())),
             ("directory", "source=directory,volume-driver=cluster".to_owned()),
-            ("sized", "source=sized,volume-driver=cluster,volume-opt=size=4g".to_owned()),
+            ("xfs", sized("xfs")),
+            ("btrfs", sized("btrfs")),
         ];
         kinds.iter().for_each(|(name, mount)| self.create_database(name, mount, SMALL));
+        self.ctl("volume convert btrfs --filesystem btrfs");
+        wait::until("the server is back", TIMEOUT, || {
+            let ready = self.dev.try_ctl(&["exec", "btrfs.1", "pg_isready"]);
+            if ready.status.success() { Ok(()) } else { Err(programs::said(&ready)) }
+        });
+        for name in ["xfs", "btrfs"] {
+            self.ctl(&format!("volume snapshot {name}@bench"));
+        }
+
         println!(
             "\npgbench, transactions per second; the middle of 7 turns, and its ratio to a directory of the host"
         );
         for clients in [1, 4] {
-            let mut rates = [const { Vec::new() }; 3];
+            let mut rates = [const { Vec::new() }; 4];
             for _ in 0..7 {
                 for ((name, _), rates) in kinds.iter().zip(&mut rates) {
-                    let said =
-                        self.ctl(&format!("exec {name}.1 pgbench -U postgres -n -T 2 -c {clients} postgres"));
-                    let rate = said
-                        .lines()
-                        .find_map(|line| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok());
-                    rates.push(rate.expect("pgbench says its rate"));
+                    rates.push(self.pgbench(name, clients, 2));
                 }
             }
             let middle = rates.map(|mut rates: Vec<f64>| {
@@ -206,7 +232,13 @@ impl Site<'_> {
                 println!("{clients} at a time   {name:<10} {rate:>7.0}   {:.2}x", rate / middle[0]);
             }
         }
-        kinds.iter().for_each(|(name, _)| self.remove_database(name));
+
+        // One turn is as long as the time between two updates of the copy.
+        self.create_database("copied", &format!("{},volume-opt=copies=1", sized("copied")), SMALL);
+        let [plain, copied] = ["plain", "copied"].map(|name| self.pgbench(name, 4, 60));
+        println!("4 at a time for a minute, with a copy   {copied:>7.0}   {:.2}x", copied / plain);
+
+        kinds.iter().map(|(name, _)| *name).chain(["copied"]).for_each(|name| self.remove_database(name));
     }
 
     fn print_memory(&self) {

@@ -13,7 +13,7 @@ use proto::v1::volume_assignment::Role;
 use proto::v1::{DiskVolume, TrashEntry};
 
 use super::eviction::{self, Candidate};
-use super::{ClusterVolumes, Fault, POLL, archive, inventory};
+use super::{ClusterVolumes, Fault, POLL, check_here, inventory};
 
 /// Between two looks at the disk, however full it is.
 const MIN_PAUSE: Duration = Duration::from_millis(250);
@@ -229,7 +229,7 @@ impl ClusterVolumes {
             self.check_unused(name).await?;
             // A copy is not a volume of this node.
             store.get(name)?;
-            archive::check_here(&replaced)?;
+            check_here(&replaced)?;
             store.move_to_trash(name, store.origin_when_replaced_by(from), permit).await?;
         }
         Ok(store.rename(from, name, None, None).await?)
@@ -239,7 +239,7 @@ impl ClusterVolumes {
     fn check_own(&self, name: &str) -> Result<(), Fault> {
         let found = self.0.engine.volume(name)?;
         let stored = self.store().stored(name);
-        stored.as_ref().map(archive::check_here).transpose()?;
+        stored.as_ref().map(check_here).transpose()?;
 
         let name = name.to_owned();
         if !found.containers.is_empty() {

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use agent_runtime::cgroup::Layout;
 use agent_runtime::trial::Trial;
+use agent_volume::image;
 
 use self::facts::Facts;
 
@@ -71,6 +72,7 @@ impl Host {
         if crate::is_rootless() {
             rootless::amend(&mut host.features, !host.hierarchies.is_empty());
         }
+        host.features.push(xfs());
         host
     }
 
@@ -146,6 +148,13 @@ fn feature(name: &'static str, there: bool, detail: impl Into<String>, without: 
         false => (Availability::Missing, without.to_owned()),
     };
     Feature { name, availability, detail }
+}
+
+fn xfs() -> Feature {
+    let checked = image::check_host(image::Filesystem::Xfs);
+    let why = checked.as_ref().err().map(ToString::to_string).unwrap_or_default();
+    let without = format!("volumes with a size need btrfs, where commits are slower: {why}");
+    feature("XFS for volumes", checked.is_ok(), "in files on loop devices", &without)
 }
 
 fn cgroups(facts: &Facts) -> Vec<Feature> {

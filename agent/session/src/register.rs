@@ -12,7 +12,7 @@ use super::abilities::Abilities;
 use super::address::Addresses;
 
 /// The newest generation of specifications that this agent runs as they are meant.
-const GENERATION: u32 = 22;
+const GENERATION: u32 = 23;
 
 /// How this node introduces itself.
 pub(crate) fn register(node: &Node, addresses: &Addresses, abilities: Abilities) -> Register {

@@ -25,7 +25,7 @@ const SERVERS: [Server; 2] = [
         database: Database::Postgres,
         port: 5432,
         data: "/var/lib/postgresql/data",
-        command: "postgres",
+        command: "postgres -c hba_file=/var/lib/postgresql/hba.conf",
         check: "pg_amcheck -U postgres --install-missing --heapallindexed postgres",
     },
     Server {
@@ -38,6 +38,11 @@ const SERVERS: [Server; 2] = [
     },
 ];
 
+/// All hosts of a test see the laptop's files.
+fn hba_mount(app: &App<'_>) -> String {
+    format!("{}/hba.conf:/var/lib/postgresql/hba.conf:ro", app.project.display())
+}
+
 fn deploy(app: &App<'_>) {
     let mut build = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/zoo/build"));
     for archive in programs::succeed(build.args(["postgres", "mariadb"])).lines() {
@@ -46,12 +51,14 @@ fn deploy(app: &App<'_>) {
         }
     }
 
+    app.write("hba.conf", "local all all trust\nhost all all all trust\n");
+    let hba = hba_mount(app);
     let mut services = String::new();
     let mut volumes = String::new();
     for Server { name, port, data, command, .. } in SERVERS {
         services += &format!(
             "  {name}: {{image: 'localhost/zoo/{name}:1', command: {command}, restart: always, ports: ['{port}:{port}'], \
-             volumes: ['{name}:{data}'], environment: [POSTGRES_HOST_AUTH_METHOD=trust, MARIADB_ROOT_PASSWORD=sesame]}}\n"
+             volumes: ['{name}:{data}', '{hba}'], environment: [POSTGRES_PASSWORD=sesame, MARIADB_ROOT_PASSWORD=sesame]}}\n"
         );
         volumes += &format!(
             "  {name}: {{driver: cluster, driver_opts: {{size: 1g, copies: 1, every: 2s}}, \
@@ -67,9 +74,10 @@ fn deploy(app: &App<'_>) {
 fn check(app: &App<'_>, server: &Server, acknowledged: &BTreeSet<u32>) {
     let Server { name, database, port, data, command, check } = *server;
     let node = &app.cluster.nodes[app.holder("taken")];
+    let hba = hba_mount(app);
     let on = format!("--node {}", node.name);
     app.ctl(&format!(
-        "run {on} -d --name check -p 7000:{port} -v taken:{data} localhost/zoo/{name}:1 {command}"
+        "run {on} -d --name check -p 7000:{port} -v taken:{data} -v {hba} localhost/zoo/{name}:1 {command}"
     ));
 
     let address = format!("{}:7000", node.host.address()).parse().expect("it is an address");

@@ -283,6 +283,23 @@ impl Filesystem for Server {
         }
     }
 
+    // With this answer the kernel does not ask again. The library's own would log a warning.
+    fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: fuser::ReplyEmpty) {
+        reply.error(Errno::ENOSYS);
+    }
+
+    fn poll(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        _: FileHandle,
+        _: fuser::PollEvents,
+        _: Option<fuser::PollNotifier>,
+        reply: fuser::ReplyPoll,
+    ) {
+        reply.error(Errno::ENOSYS);
+    }
+
     fn getxattr(&self, _: &Request, inode: INodeNo, name: &OsStr, capacity: u32, reply: ReplyXattr) {
         let mut xattrs = self.listed(inode).into_iter().flat_map(|listed| &listed.entry.xattrs);
         match xattrs.find(|(known, _)| known == name.as_bytes()) {

@@ -1,18 +1,25 @@
 //! What some volumes need of a node, and not every node can do.
 
-use container_spec::mount::cluster::Options;
+use container_spec::mount::cluster::{self, Filesystem, Options};
 
 use crate::object::{Node, TaskSpec};
 
 /// A program or driver that its agent has found to work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ability {
-    /// For a volume with a size.
+    /// For a volume with a size. XFS does as well.
     Btrfs,
     /// For one that moves, or has copies.
     Rsync,
     /// For one with backups.
     Restic,
+}
+
+/// Whether a task has a volume that is made on XFS where a node has that.
+pub(crate) fn prefers_xfs(spec: &TaskSpec) -> bool {
+    let volumes = spec.options.mounts.iter().filter(|mount| mount.is_of_cluster());
+    let mut sizes = volumes.filter_map(|mount| cluster::size(mount.volume.options.get("size")?).ok());
+    sizes.any(|size| size >= Filesystem::MIN_XFS_SIZE)
 }
 
 impl Ability {
@@ -45,7 +52,7 @@ impl Ability {
 
     pub(super) fn text(self) -> &'static str {
         match self {
-            Self::Btrfs => "btrfs, which a volume with a size needs",
+            Self::Btrfs => "XFS or btrfs, which a volume with a size needs",
             Self::Rsync => "a working rsync, which moves and copies of volumes need",
             Self::Restic => "a working restic, which backups need",
         }

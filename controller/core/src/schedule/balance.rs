@@ -72,7 +72,7 @@ fn better(problem: &Problem<'_>, need: &Need, counts: &Counts<'_>, from: usize) 
 
 /// Whether there are fewer tasks like it, even when one has come from here.
 fn is_better(need: &Need, counts: &Counts<'_>, row: &Row<'_>, here: &Row<'_>) -> bool {
-    if rank(row, need.strategy, 0).0 > rank(here, need.strategy, 0).0 {
+    if rank(row, need, 0).0 > rank(here, need, 0).0 {
         return false;
     }
     let there = path(need, row);

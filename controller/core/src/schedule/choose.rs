@@ -23,11 +23,13 @@ const FORGIVEN: u32 = 2;
 /// Smaller is better; the last number is the node's.
 pub(super) type Rank = (u32, u32, u32, bool, u32, usize);
 
-/// How well a node suits one more task. First come nodes where tasks like it did not fail again and again. Then, to
-/// spread: few tasks like it, much room by eighths, the image, few tasks. To fill up: little room, the image.
-pub(super) fn rank(row: &Row<'_>, strategy: Strategy, ordinal: usize) -> Rank {
-    let avoid = row.failures / FORGIVEN;
-    match strategy {
+/// How well a node suits one more task. First come nodes where tasks like it did not fail again and again, and that have
+/// XFS if it has a volume for that. Then, to spread: few tasks like it, much room by eighths, the image, few tasks. To fill up: little room, the image.
+pub(super) fn rank(row: &Row<'_>, need: &Need, ordinal: usize) -> Rank {
+    let is_slower = need.prefers_xfs && row.node.description.lacks_xfs;
+    let avoid = row.failures / FORGIVEN + u32::from(is_slower);
+
+    match need.strategy {
         Strategy::Spread => (avoid, row.like, row.eighths(), !row.has_image, row.tasks, ordinal),
         Strategy::Binpack => {
             (avoid, 1000 - row.load().min(1000), u32::MAX - row.tasks, !row.has_image, 0, ordinal)
@@ -50,7 +52,7 @@ impl Branch {
             let ranked = rows
                 .iter()
                 .filter(fits)
-                .map(|ordinal| Reverse(rank(&problem.rows[*ordinal], need.strategy, *ordinal)));
+                .map(|ordinal| Reverse(rank(&problem.rows[*ordinal], need, *ordinal)));
             return (tasks, Self::Nodes(ranked.collect()));
         };
         let mut values: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -73,7 +75,7 @@ impl Branch {
                 let is_full = need.max_per_node != 0 && row.service_tasks >= need.max_per_node;
                 let fits = need.reserved.fits(row.free) && units(row, need).is_none();
                 if fits && need.ports.is_empty() && !is_full && task_limit(row, need).is_none() {
-                    nodes.push(Reverse(rank(row, need.strategy, ordinal)));
+                    nodes.push(Reverse(rank(row, need, ordinal)));
                 }
                 Some(node)
             }

@@ -199,6 +199,8 @@ pub(crate) struct Need {
     pub(super) volumes: Vec<Arc<DataLocation>>,
     /// What its volumes need of a node.
     pub(super) abilities: Vec<ability::Ability>,
+    /// A node without XFS would give it a volume with slower commits.
+    pub(super) prefers_xfs: bool,
     /// The node of the services that it is colocated with.
     pub(super) beside: Option<NodeId>,
 }
@@ -219,6 +221,7 @@ impl Need {
             beside: None,
             volumes: Vec::new(),
             abilities: ability::Ability::of_task(spec),
+            prefers_xfs: ability::prefers_xfs(spec),
         }
     }
 

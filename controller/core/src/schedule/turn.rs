@@ -45,7 +45,7 @@ pub fn turns(state: &State, service: &Arc<Service>, now: Timestamp) -> BTreeMap<
 pub(super) fn key<'a>(need: &Need, counts: &Counts<'a>, ordinal: usize, row: &Row<'a>) -> Key<'a> {
     let path = path(need, row);
     let levels = (1..=path.len()).map(|depth| (counts[&path[..depth]], path[depth - 1])).collect();
-    (levels, rank(row, need.strategy, ordinal))
+    (levels, rank(row, need, ordinal))
 }
 
 /// The values of a node for each preference.

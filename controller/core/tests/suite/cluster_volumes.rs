@@ -43,6 +43,28 @@ fn a_volume_with_a_size_and_its_copies_avoid_nodes_without_btrfs() {
 }
 
 #[test]
+fn a_volume_for_xfs_goes_to_a_node_that_has_it() {
+    for with_xfs in ["n1", "n2", "n3"] {
+        let mut cluster = Cluster::empty();
+        for name in ["n1", "n2", "n3"] {
+            let lacks_xfs = name != with_xfs;
+            let description = NodeDescription {
+                capacity: NODE,
+                agent_generation: GENERATION,
+                lacks_xfs,
+                ..NodeDescription::default()
+            };
+            cluster.join_with(name, description);
+        }
+        manage(&mut cluster);
+
+        cluster.create(mounting("db", 1, &["src=db,dst=/d,volume-driver=cluster,volume-opt=size=1g"]));
+        cluster.settle();
+        assert_eq!(nodes(&cluster, "db"), [with_xfs]);
+    }
+}
+
+#[test]
 fn without_a_leader_status_names_the_services_that_their_lease_stops() {
     let cluster = with_volume("volume-opt=copies=1,volume-opt=on-loss=restore");
     let observed = Observed { is_leaderless: true, ..Observed::default() };

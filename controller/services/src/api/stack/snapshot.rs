@@ -35,7 +35,7 @@ pub(super) async fn describe(context: &Context, plan: &mut Plan) -> Vec<String> 
         let command = if has_backups {
             format!("ctl backup create --volume {volume}")
         } else {
-            format!("ctl volume export {volume} -o {volume}.tar")
+            format!("ctl volume export {volume} {volume}.tar")
         };
         plan.data
             .places
