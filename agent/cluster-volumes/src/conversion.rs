@@ -130,7 +130,7 @@ impl ClusterVolumes {
         };
         let Err(fault) = Box::pin(catch_up).await else {
             problems::clear(&freeze::subject(name));
-            return Ok(Source::remove(entry)?);
+            return Ok(());
         };
 
         let fault = too_small(fault, assigned.size_bytes);

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use agent_base::{now_ms, problems};
 use agent_engine::container::mount::{Kind, Mount};
-use agent_engine::storage::{Error, reflink, tool};
+use agent_engine::storage::reflink::{self, MANY_FILES};
+use agent_engine::storage::{Error, tool};
 use agent_engine::volume::{Role, Stored};
 use data_gate::node::{self, DeploySnapshot};
 use disk::{Amount, Level, Room};
@@ -16,8 +17,6 @@ use super::freeze::Purpose;
 use super::snapshot::check_label;
 use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
 
-/// A snapshot by reflinks of more files would hold the deploy up, and freeze their writers for seconds.
-const MAX_FILES: usize = 100_000;
 /// In a volume's directory. It has the label of the snapshot that may be taken again: no new program has run on the volume yet.
 const RENEWABLE: &str = "renewable-snapshot";
 /// Between two looks at the room of volumes that have such snapshots.
@@ -39,11 +38,11 @@ async fn check_cheap(stored: &Stored) -> Result<(), Fault> {
         return Err(Fault::refused("it has no size, and its node's disk has no reflinks"));
     }
 
-    let size = reflink::measure(&stored.data, MAX_FILES).await?;
+    let size = reflink::measure(&stored.data, MANY_FILES).await?;
     let needed = match stored.image.used() {
-        _ if size.entries <= MAX_FILES => size.allocated_bytes,
+        _ if size.entries <= MANY_FILES => size.allocated_bytes,
         Some(used) if stored.snapshots().are_subvolumes() => used,
-        _ => return Err(Fault::refused(format!("it has more than {MAX_FILES} files"))),
+        _ => return Err(Fault::refused(format!("it has more than {MANY_FILES} files"))),
     };
 
     let room = room(stored)?;
@@ -101,7 +100,7 @@ impl ClusterVolumes {
         for stored in volumes {
             // Without the file, the snapshot stays as it is.
             let _ = disk::replace_file(&stored.dir.join(RENEWABLE), request.name.as_bytes());
-            self.delete_surplus_snapshots(stored, &request.keep).await;
+            self.delete_surplus_snapshots(stored, &request).await;
         }
         self.0.new_deploy_snapshot.notify_one();
         Ok(left_out)
@@ -133,11 +132,13 @@ impl ClusterVolumes {
         Ok(name)
     }
 
-    async fn delete_surplus_snapshots(&self, stored: &Stored, keep: &[String]) {
+    async fn delete_surplus_snapshots(&self, stored: &Stored, request: &SnapshotBeforeDeployRequest) {
         for (name, snapshot) in of_deploys(stored) {
             let label = snapshot_name::label(&name).unwrap_or_default();
-            if let Some(permit) =
-                node::surplus_deploy_snapshot(snapshot, keep.iter().any(|kept| kept == label))
+            let is_among = |names: &[String]| names.iter().any(|name| name == label);
+            let is_kept = is_among(&request.keep) || request.keeps_unknown && !is_among(&request.known);
+
+            if let Some(permit) = node::surplus_deploy_snapshot(snapshot, is_kept)
                 && let Err(error) = self.store().delete_snapshot(stored, &name, label, permit).await
             {
                 tracing::info!(volume = stored.config.name, %error, "the next deploy deletes an old snapshot");

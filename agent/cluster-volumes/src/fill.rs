@@ -194,8 +194,11 @@ impl ClusterVolumes {
         }
 
         let volume = std::slice::from_ref(&source.config.name);
-        if source.can_have_snapshots() {
-            let capture = Box::pin(snapshots.draft_reflinks().await?.capture());
+        // rsync can still copy what gets no draft, as on a full disk.
+        if source.can_have_snapshots()
+            && let Ok(draft) = snapshots.draft_reflinks().await
+        {
+            let capture = Box::pin(draft.capture());
             let instant = self.while_frozen(volume, Purpose::Clone, capture).await??;
             if shares_blocks {
                 return Ok(instant.commit(data).await?);

@@ -514,8 +514,9 @@ impl ClusterVolumes {
         })
     }
 
-    /// Why a task's container with these mounts must not start yet.
-    pub fn wait_reason(&self, mounts: &[Mount]) -> Option<String> {
+    /// Why a task's container with these mounts must not start yet. A job runs on a directory that is about to get a size,
+    /// because the tasks that keep that waiting may be replaced only after the job.
+    pub fn wait_reason(&self, mounts: &[Mount], is_job: bool) -> Option<String> {
         mounts.iter().find_map(|mount| {
             let stored = self
                 .store()
@@ -523,7 +524,7 @@ impl ClusterVolumes {
                 .filter(|stored| mount.is_of_volume(&stored.config.name))?;
             // The mount of a stack that does not own the volume may ask for a size in vain.
             let gets_size = self.assignment(&mount.source).is_some_and(|assigned| assigned.size_bytes != 0);
-            let lacks_size = gets_size && mount.volume.options.contains_key("size") && !stored.is_image;
+            let lacks_size = gets_size && !is_job && mount.volume.options.contains_key("size") && !stored.is_image;
             let why = self
                 .obstacle(&mount.source)
                 .or(lacks_size.then_some("is being copied into a file system of its size"))?;

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::controllers::report;
 use super::repository::{self, retention};
 use super::round::Puller;
-use super::{ClusterVolumes, Fault, POLL, freeze, holder, old_disk, on_disk};
+use super::{ClusterVolumes, Fault, POLL, conversion_source, freeze, holder, old_disk, on_disk};
 use crate::round::mark;
 
 /// Until a step that has failed is tried again.
@@ -209,7 +209,11 @@ impl ClusterVolumes {
         labels.extend(assigned.labels.clone());
         let mark = Mark { needs_lease: assigned.lease_ms != 0, ..mark(assigned, MarkRole::Live) };
         self.store().rename(&assigned.replacement, &assigned.name, Some(mark), Some(labels)).await?;
-        Ok(())
+
+        match self.store().stored(&assigned.name).filter(conversion_source::is_conversion) {
+            Some(converted) => Ok(conversion_source::Source::remove(&converted)?),
+            None => Ok(()),
+        }
     }
 
     /// A copy goes to the trash in its newest complete state, if it has one.
@@ -231,9 +235,10 @@ impl ClusterVolumes {
             }
         }
 
+        let is_converted = store.stored(&assigned.replacement).is_some_and(|it| conversion_source::is_conversion(&it));
         let origin = if permit.reason() != Reason::Command(Command::Replace) {
             Origin::Removed
-        } else if assigned.pending() == Pending::Replace {
+        } else if assigned.pending() == Pending::Replace && !is_converted {
             store.origin_when_replaced_by(&assigned.replacement)
         } else {
             Origin::Replaced

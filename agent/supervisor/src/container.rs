@@ -334,12 +334,12 @@ impl World for Containers {
         self.create(config).await
     }
 
-    fn volume_wait_reason(&self, task_id: &str) -> Option<String> {
-        let config = &self.find(task_id)?.config;
+    fn volume_wait_reason(&self, task: &TaskAssignment) -> Option<String> {
+        let config = &self.find(&task.task_id)?.config;
         if let Err(unmounted) = self.check_disks(config) {
             return Some(format!("waits for its data: {unmounted}"));
         }
-        self.volumes.wait_reason(&config.mounts)
+        self.volumes.wait_reason(&config.mounts, task.stack.as_ref().is_some_and(|rules| rules.is_job))
     }
 
     async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), Failure> {

@@ -295,7 +295,7 @@ impl<W: World> Supervisor<W> {
             writer.is_running |= writer.task.as_ref().is_some_and(is_changing);
         }
         overlap::wait_reason(task, &writers, |id| self.entries.get(id)?.kept_running())
-            .or_else(|| self.world.volume_wait_reason(&task.task_id))
+            .or_else(|| self.world.volume_wait_reason(task))
             .or_else(|| {
                 let is_down = |id: &str| !matches!(self.world.see(id), Seen::Running { .. });
                 let (service, _) = task.joined_tasks.iter().find(|(_, id)| is_down(id))?;

@@ -42,7 +42,7 @@ pub trait World: Send + Sync + 'static {
     fn writers(&self) -> Vec<Writer>;
 
     /// Why a volume, or a disk that is not mounted, keeps the container of a task from starting now.
-    fn volume_wait_reason(&self, _task_id: &str) -> Option<String> {
+    fn volume_wait_reason(&self, _task: &TaskAssignment) -> Option<String> {
         None
     }
 

@@ -24,6 +24,9 @@ use crate::Error;
 use crate::tool::{self, blocking};
 use crate::tree::{Listing, Replica, Root, stream};
 
+/// A tree with more files takes seconds to clone, and its writers would notice the freeze.
+pub const MANY_FILES: usize = 100_000;
+
 /// What `statfs` calls XFS and btrfs.
 const FILESYSTEMS: [u64; 2] = [0x5846_5342, 0x9123_683e];
 
@@ -52,7 +55,7 @@ pub struct Size {
     pub allocated_bytes: u64,
 }
 
-/// Measures a tree. It stops soon after `limit` entries.
+/// Measures a tree. It stops when it has found more than `limit` entries.
 pub async fn measure(dir: &Path, limit: usize) -> Result<Size, Error> {
     blocking("measure", dir, move |dir| {
         let listing = Listing::read_at_most(&Root::open(dir)?, &Listing::default(), limit)?;

@@ -77,6 +77,8 @@ pub struct StackRules {
     pub is_first_start: bool,
     /// The deploy's snapshot that is to be taken again before the task starts; empty: none.
     pub renews_snapshot: String,
+    /// Its service is a job.
+    pub is_job: bool,
 }
 
 /// Everything one node is to do.
@@ -179,6 +181,7 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
             .collect(),
         is_first_start: task.spec_version == 1
             && state.tasks_in_slot(&task.service, task.slot).all(|other| other.running_since.is_none()),
+        is_job: service.is_some_and(|service| service.spec.mode.is_job()),
         renews_snapshot: crate::volume::snapshot::renewed_by(stack, name).unwrap_or_default().to_owned(),
     })
 }

@@ -177,6 +177,8 @@ pub fn outdated_snapshot(snapshot: Snapshot) -> Option<Permit> {
 
 /// So many snapshots of deploys stay while their volume has room.
 const KEPT_DEPLOY_SNAPSHOTS: usize = 3;
+/// No more of them stay, even if the controllers would keep them.
+const MAX_DEPLOY_SNAPSHOTS: usize = 100;
 
 /// A snapshot that was taken before a deploy.
 #[derive(Clone, Copy, Debug, Default)]
@@ -190,7 +192,8 @@ pub struct DeploySnapshot {
 /// Permits deleting a deploy's snapshot when another has been taken. `is_kept` says that the controllers still count on it.
 #[must_use]
 pub fn surplus_deploy_snapshot(snapshot: DeploySnapshot, is_kept: bool) -> Option<Permit> {
-    permit_if(snapshot.newer >= KEPT_DEPLOY_SNAPSHOTS && !is_kept, Policy::DeploySnapshot)
+    let limit = if is_kept { MAX_DEPLOY_SNAPSHOTS } else { KEPT_DEPLOY_SNAPSHOTS };
+    permit_if(snapshot.newer >= limit, Policy::DeploySnapshot)
 }
 
 /// Permits deleting a deploy's snapshot for the room that it takes. The newest has its day, or a migration that rewrites all

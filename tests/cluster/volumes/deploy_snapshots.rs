@@ -39,11 +39,39 @@ fn the_printed_command_undoes_an_image_that_damages_its_data_twice() {
         let command = printed_rollback(app, &bad);
         assert_eq!(command, "stack rollback --yes --data --to 1 app");
 
+        app.laptop.wait_for_output("status", "ctl stack rollback --data --to 1 app");
+
         // The wrong one first: the other snapshot stays with the volume.
         assert!(app.said("stack rollback --yes --data app").contains("add --to 1"));
         assert!(app.sh("app_db.1", "cat /data/rows").starts_with("ruined"));
         app.ctl(&command);
         assert_eq!(app.sh("app_db.1", "cat /data/rows"), "one\nlast\n");
+    });
+}
+
+#[test]
+fn the_good_snapshot_outlasts_down_and_any_number_of_failed_ups() {
+    on_nodes(1, |app| {
+        let checks = "grep -q ruined /data/rows && exit 1";
+        app.deploy(&file(GOOD, SIZED, ""));
+        app.sh("app_db.1", "echo one >>/data/rows");
+        printed_rollback(app, &file("echo ruined >/data/rows; exit 1", SIZED, ""));
+        let listed = app.ctl("volume snapshot ls app_data");
+        let good = listed.split_whitespace().find(|word| word.contains("@before-revision-2-")).expect("it is listed");
+
+        app.ctl("down --yes");
+        for attempt in 0..4 {
+            let job = format!("  step: {{image: busybox, command: [sh, -c, 'exit 1; {attempt}'], restart: 'no', deploy: {{mode: replicated-job, restart_policy: {{condition: none}}}}}}");
+            app.write("compose.yaml", format!("{TASK}{}", file(&format!("{checks}; {GOOD}"), SIZED, &job)));
+            app.refused("deploy --yes", "ctl volume snapshot ls");
+        }
+        let said = programs::said(&programs::output(&mut app.command("stack rollback --yes --data app")));
+        assert!(said.contains("returns to its data"), "{said}");
+
+        app.ctl(&format!("volume restore {good}"));
+        app.deploy(&file(GOOD, SIZED, ""));
+        app.runs_on("app_db");
+        assert_eq!(app.sh("app_db.1", "head -n 2 /data/rows"), "one\nlast\n");
     });
 }
 
@@ -100,5 +128,23 @@ fn the_plan_says_why_a_volume_gets_no_snapshot_and_old_ones_give_way() {
         });
         assert!(plan(&version(5, "")).contains("gets no snapshot: a snapshot may come to take"));
         assert!(app.ctl("volume snapshot ls app_data").contains("revision-4"), "the newest has its day");
+    });
+}
+
+#[test]
+fn a_volume_gets_its_size_in_a_deploy_whose_pre_start_step_mounts_it() {
+    on_nodes(1, |app| {
+        let file = |volume: &str| {
+            format!(
+                "services:
+  db: {{<<: *task, volumes: ['data:/data'], pre_start: [{{command: [sh, -c, 'echo step >>/data/rows']}}]}}
+volumes: {{data: {volume}}}"
+            )
+        };
+        app.deploy(&file(""));
+        app.deploy(&file(SIZED));
+
+        assert_eq!(app.sh("app_db.1", "cat /data/rows"), "step\nstep\n");
+        assert_eq!(app.volume("app_data")["cluster"]["filesystem"], "xfs");
     });
 }

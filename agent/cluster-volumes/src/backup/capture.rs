@@ -8,6 +8,7 @@ use std::time::Duration;
 use agent_engine::storage::instant::{Baseline, Instant, View};
 use agent_engine::storage::restic::NewBackup;
 use agent_engine::storage::{Error, reflink};
+use agent_engine::volume::Stored;
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::Barrier;
 use tokio_util::sync::CancellationToken;
@@ -72,11 +73,20 @@ impl Part {
     }
 }
 
+/// Of very many files, few change during a backup. Copying those is quicker than cloning all.
+async fn is_snapshot_quick(stored: &Stored) -> bool {
+    if stored.snapshots().are_subvolumes() {
+        return true;
+    }
+    let has_few_files = |size: reflink::Size| size.entries <= reflink::MANY_FILES;
+    stored.can_have_snapshots() && reflink::measure(&stored.data, reflink::MANY_FILES).await.is_ok_and(has_few_files)
+}
+
 impl ClusterVolumes {
     /// All that can be done while the containers run.
     pub(super) async fn prepare(&self, part: &mut Part) -> Result<(), Fault> {
         let volume = &part.stored.config.name;
-        if part.stored.can_have_snapshots() {
+        if is_snapshot_quick(&part.stored).await {
             match self.prepare_snapshot(part).await {
                 Ok(method) => {
                     part.method = method;

@@ -34,7 +34,7 @@ pub const COPIED_AT_LABEL: &str = "roadstead.copied-at";
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
     Removed,
-    /// Data on another node took its place, so this node does not know by which command.
+    /// A conversion took its place, or data on another node by a command that this node does not know.
     Replaced,
     ReplacedByRestore,
     ReplacedByImport,

@@ -19,6 +19,8 @@ use super::{Root, by_descriptor, has_vanished};
 const CLOCK_MARGIN_SECONDS: i64 = 2;
 /// The kernel's limit for the names of a file's extended attributes, and for one value.
 const MAX_XATTR_BYTES: usize = 64 << 10;
+/// A listing takes about 300 bytes of memory for each.
+const MAX_ENTRIES: usize = 5_000_000;
 /// Each host labels its files itself.
 const SELINUX_LABEL: &[u8] = b"security.selinux";
 
@@ -88,10 +90,14 @@ pub(crate) struct Listing {
 impl Listing {
     /// What vanishes meanwhile is left out. An `earlier` listing saves reading what has not changed.
     pub(crate) fn read(root: &Root, earlier: &Self) -> io::Result<Self> {
-        Self::read_at_most(root, earlier, usize::MAX)
+        let listing = Self::read_at_most(root, earlier, MAX_ENTRIES)?;
+        if listing.entries.len() > MAX_ENTRIES {
+            return Err(io::Error::other(format!("it has more than {MAX_ENTRIES} files; only btrfs takes so many")));
+        }
+        Ok(listing)
     }
 
-    /// As [`Listing::read`], but it stops soon after it has found more than `limit` entries.
+    /// As [`Listing::read`], but it stops when it has found more than `limit` entries.
     pub(crate) fn read_at_most(root: &Root, earlier: &Self, limit: usize) -> io::Result<Self> {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         let settled_before = i64::try_from(now).unwrap_or_default() - CLOCK_MARGIN_SECONDS;
@@ -106,7 +112,7 @@ impl Listing {
         while let Some(directory) = open.pop()
             && listing.entries.len() <= limit
         {
-            match listing.add_directory(root, &directory, earlier, &mut buffer) {
+            match listing.add_directory(root, &directory, earlier, &mut buffer, limit) {
                 Ok(directories) => open.extend(directories),
                 Err(error) if has_vanished(&error) && !directory.is_empty() => {}
                 Err(error) => return Err(error),
@@ -124,6 +130,7 @@ impl Listing {
         directory: &[u8],
         earlier: &Self,
         buffer: &mut [u8],
+        limit: usize,
     ) -> io::Result<Vec<Vec<u8>>> {
         let handle = root.open_below(directory, OFlags::PATH | OFlags::DIRECTORY)?;
         let mut directories = Vec::new();
@@ -144,6 +151,9 @@ impl Listing {
                 directories.push(path.clone());
             }
             self.entries.insert(path, listed);
+            if self.entries.len() > limit {
+                break;
+            }
         }
         Ok(directories)
     }

@@ -88,6 +88,7 @@ fn stack_rules(rules: StackRules) -> v1::StackRules {
         container_name: rules.container_name,
         new_paths: rules.new_paths,
         is_first_start: rules.is_first_start,
+        is_job: rules.is_job,
         renews_snapshot: rules.renews_snapshot,
     }
 }

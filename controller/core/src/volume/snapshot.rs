@@ -1,6 +1,6 @@
 //! Which deploys take a snapshot of their stack's volumes, and which snapshot a rollback with data returns to.
 //!
-//! All volumes get the snapshot before any service changes. A service goes on writing until its task is replaced, so the
+//! The volumes that a new program can reach get the snapshot before any service changes. A service goes on writing until its task is replaced, so the
 //! snapshot of its own volumes is taken again between its old and its new task, unless a migration may have run by then.
 
 use std::collections::BTreeSet;
@@ -15,6 +15,7 @@ use crate::state::State;
 /// The snapshot that a deploy should take.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
+    /// Those at risk, and those of the services that a new program depends on. A rollback leaves all others as they are.
     pub volumes: BTreeSet<String>,
     /// The volumes that a new program writes itself, or all if a migration runs. The plan names those that get no snapshot.
     pub at_risk: BTreeSet<String>,
@@ -52,13 +53,11 @@ fn decide(deploy: Deploy<'_>, written_by: impl Fn(&StackService) -> BTreeSet<Str
         return None;
     }
 
-    let volumes = before.services.iter().chain(&after.services).flat_map(&written_by).collect();
-    let mut wanted = Wanted { volumes, ..Wanted::default() };
     let migrations = changed.iter().filter(|service| service.is_migration());
     let migrations: Vec<_> = migrations.map(|job| (&job.spec.name, dependencies(after, job))).collect();
-    let mut reaches_data = !migrations.is_empty();
-    if reaches_data {
-        wanted.at_risk.clone_from(&wanted.volumes);
+    let mut wanted = Wanted::default();
+    if !migrations.is_empty() {
+        wanted.at_risk = before.services.iter().chain(&after.services).flat_map(&written_by).collect();
     }
 
     for service in changed {
@@ -69,17 +68,15 @@ fn decide(deploy: Deploy<'_>, written_by: impl Fn(&StackService) -> BTreeSet<Str
         if !own.is_empty() && precedes_migrations {
             wanted.renewed_by.insert(name.clone());
         }
+        wanted.at_risk.extend(own);
 
         // An application may migrate its database when it starts.
-        let mut others = dependencies(after, service).into_iter().filter_map(|other| after.service(other));
-        reaches_data = reaches_data || !own.is_empty() || others.any(|other| !written_by(other).is_empty());
-        wanted.at_risk.extend(own);
+        let others = dependencies(after, service).into_iter().filter_map(|other| after.service(other));
+        wanted.volumes.extend(others.flat_map(&written_by));
     }
 
-    if !reaches_data || wanted.volumes.is_empty() {
-        return None;
-    }
-    Some(wanted)
+    wanted.volumes.extend(wanted.at_risk.iter().cloned());
+    if wanted.volumes.is_empty() { None } else { Some(wanted) }
 }
 
 /// The names of all services that are deployed before this one.
@@ -164,6 +161,15 @@ pub fn restore_point(stack: &Stack, to: Option<u64>) -> Option<RestorePoint<'_>>
     }
 }
 
+/// The command that returns to program and data from before all deploys that have failed since the last one that worked.
+pub(crate) fn way_back(stack: &Stack) -> Option<String> {
+    let name = &stack.name;
+    let Some(worked) = stack.current() else {
+        return restore_point(stack, None).map(|_| format!("ctl stack rollback --data {name}"));
+    };
+    restore_point(stack, Some(worked.number)).map(|_| format!("ctl stack rollback --data --to {} {name}", worked.number))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -190,7 +196,7 @@ mod tests {
         content
     }
 
-    /// The volumes at risk, and the services that take the snapshot again.
+    /// The volumes, those at risk, and the services that take the snapshot again.
     fn decided(pending: &[&str], new_images: &[&str]) -> Option<String> {
         let pending = pending.iter().map(ToString::to_string).collect();
         let deploy =
@@ -200,8 +206,7 @@ mod tests {
         };
 
         let wanted = decide(deploy, written_by)?;
-        assert_eq!(Vec::from_iter(wanted.volumes), ["db", "files"]);
-        Some(format!("{:?} {:?}", wanted.at_risk, wanted.renewed_by).replace('"', ""))
+        Some(format!("{:?} {:?} {:?}", wanted.volumes, wanted.at_risk, wanted.renewed_by).replace('"', ""))
     }
 
     #[test]
@@ -209,16 +214,16 @@ mod tests {
         assert_eq!(decided(&["db"], &[]), None);
         assert_eq!(decided(&["cache"], &["cache"]), None);
 
-        assert_eq!(decided(&["db"], &["db"]).unwrap(), "{db} {db}");
-        assert_eq!(decided(&["web"], &["web"]).unwrap(), "{} {}");
-        assert_eq!(decided(&["migrate"], &[]).unwrap(), "{db, files} {}");
+        assert_eq!(decided(&["db"], &["db"]).unwrap(), "{db} {db} {db}");
+        assert_eq!(decided(&["web"], &["web"]).unwrap(), "{db} {} {}");
+        assert_eq!(decided(&["migrate"], &[]).unwrap(), "{db, files} {db, files} {}");
     }
 
     #[test]
     fn no_snapshot_is_taken_again_after_a_migration() {
         let all = ["db", "migrate", "files"];
-        assert_eq!(decided(&all, &all).unwrap(), "{db, files} {db}");
-        assert_eq!(decided(&["db", "files"], &["db", "files"]).unwrap(), "{db, files} {db, files}");
+        assert_eq!(decided(&all, &all).unwrap(), "{db, files} {db, files} {db}");
+        assert_eq!(decided(&["db", "files"], &["db", "files"]).unwrap(), "{db, files} {db, files} {db, files}");
     }
 
     fn history(states: &[StackState]) -> Stack {
@@ -238,6 +243,8 @@ mod tests {
         assert_eq!(restore_point(&stack, Some(1)).unwrap().snapshot.name, "2");
         assert_eq!(restore_point(&stack, None).unwrap().snapshot.name, "5");
         assert!(restore_point(&stack, Some(2)).is_none());
+        assert!(way_back(&stack).unwrap().starts_with("ctl stack rollback --data --to 1"));
+        assert_eq!(way_back(&history(&[Deployed])), None);
     }
 
     #[test]

@@ -13,6 +13,8 @@ use crate::protection::{choose, node, refused, restore};
 
 /// A deploy does not wait longer for a node. It goes on without the snapshot of that node's volumes.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The same for a plan, which a person waits for.
+const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn holder<'a>(state: &'a State, volume: &str) -> Result<&'a Node, ApiError> {
     let node = state.volume(volume).and_then(|volume| state.node(&volume.node()?));
@@ -54,7 +56,9 @@ async fn take_on(
     request: v1::SnapshotBeforeDeployRequest,
 ) -> Result<v1::SnapshotBeforeDeployResponse, ApiError> {
     let mut client = node::client(context, node)?;
-    let answer = tokio::time::timeout(TIMEOUT, client.snapshot_before_deploy(request)).await;
+    let limit = if request.dry_run { PLAN_TIMEOUT } else { TIMEOUT };
+
+    let answer = tokio::time::timeout(limit, client.snapshot_before_deploy(request)).await;
     let answer = answer.map_err(|_| refused(format!("node {} has not answered in time", node.name)))?;
     Ok(answer.map_err(node::failed(node))?.into_inner())
 }
@@ -70,6 +74,7 @@ impl Restore {
     /// Fails unless each volume can return to its snapshot now. Returns a line for each, for the plan.
     pub async fn check(&self, context: &Context, state: &State) -> Result<Vec<String>, ApiError> {
         let mut lines = Vec::new();
+        let mut times = BTreeSet::new();
         for name in &self.volumes {
             let node = holder(state, name)?;
             replace::check_node(state, name, node)?;
@@ -87,10 +92,18 @@ impl Restore {
                     self.snapshot
                 )));
             };
+            times.insert(snapshot.created_at_ms);
             lines.push(format!(
                 "volume {name} returns to its data of {}; what it has now stays in the trash for a day",
                 choose::time(snapshot.created_at_ms)
             ));
+        }
+
+        if let (Some(first), Some(last)) = (times.first(), times.last())
+            && first != last
+        {
+            let seconds = (last - first).div_ceil(1000);
+            lines.push(format!("these times are up to {seconds} s apart, so one volume may refer to what another lacks"));
         }
         Ok(lines)
     }

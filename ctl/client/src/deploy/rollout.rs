@@ -217,27 +217,34 @@ fn restores_data(revision: &StackRevision) -> bool {
 
 /// The commands that undo what a failed deploy has done to data.
 fn ways_back(stack: &Stack, failed: &StackRevision) -> Vec<String> {
-    if failed.snapshot.is_empty() || failed.restores != 0 {
-        return Vec::new();
-    }
     let name = &stack.name;
-    let last = format!("to return to program and data from before it:  ctl stack rollback --data {name}");
+    let has_own = !failed.snapshot.is_empty() && failed.restores == 0;
+    let mut hints = Vec::new();
 
-    // The data may have been damaged by an earlier attempt.
-    let Some(worked) = stack.revisions.iter().rfind(|revision| revision.state() == State::Deployed) else {
-        return vec![last];
-    };
-    let first = stack.revisions.iter().find(|it| it.number > worked.number && !it.snapshot.is_empty());
-    match first.filter(|first| first.number != failed.number) {
-        Some(first) => vec![
-            format!(
-                "revision {} has failed too; to return to before that:  ctl stack rollback --data --to {} {name}",
-                first.number, worked.number
-            ),
-            format!("to undo only this attempt:  ctl stack rollback --data {name}"),
-        ],
-        None => vec![last],
+    // An earlier attempt may have damaged the data already.
+    if let Some(worked) = stack.revisions.iter().rfind(|revision| revision.state() == State::Deployed)
+        && let Some(first) = stack.revisions.iter().find(|it| it.number > worked.number && !it.snapshot.is_empty())
+        && first.number != failed.number
+        && !failed.differences.iter().flat_map(|it| &it.details).any(|detail| detail.ends_with(&first.snapshot))
+    {
+        hints.push(format!(
+            "revision {} has failed too; to return to before that:  ctl stack rollback --data --to {} {name}",
+            first.number, worked.number
+        ));
     }
+
+    if has_own && stack.revisions.iter().all(|revision| revision.state() != State::Deployed) {
+        hints.push(
+            "if the data was damaged before the stack was last removed, `ctl volume restore` takes an earlier snapshot; see:  ctl volume \
+             snapshot ls VOLUME"
+                .to_owned(),
+        );
+    }
+    if has_own {
+        let what = if hints.is_empty() { "to return to program and data from before it" } else { "to undo only this attempt" };
+        hints.push(format!("{what}:  ctl stack rollback --data {name}"));
+    }
+    hints
 }
 
 /// A service whose update fails rolls back by itself, and only then does the revision fail.

@@ -1,6 +1,7 @@
 //! `ctl volume convert`.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use container_spec::mount::cluster::Filesystem;
 use proto::v1::{ConvertVolumeRequest, ListVolumeStatusRequest};
@@ -28,14 +29,23 @@ pub(super) async fn run(
     Args { name, size, filesystem }: Args,
 ) -> Result<ExitCode, CommandError> {
     let mut client = cluster::client(global).await?;
-    output::note(&format!("copying volume {name} while it is in use; its tasks then restart once"));
 
     let request = ConvertVolumeRequest {
         name: name.clone(),
         size_bytes: size.unwrap_or_default(),
         filesystem: filesystem.to_string(),
     };
-    client.convert_volume(request).await?;
+    {
+        let mut converting = std::pin::pin!(client.convert_volume(request));
+        // A refusal comes at once.
+        match tokio::time::timeout(Duration::from_secs(1), &mut converting).await {
+            Ok(answer) => answer?,
+            Err(_) => {
+                output::note(&format!("copying volume {name} while it is in use; its tasks then restart once"));
+                converting.await?
+            }
+        };
+    }
     let node = cluster::confirmed(&mut client, &name).await?.node;
 
     let listed = cluster::data(global, &node).await?.list_volume_status(ListVolumeStatusRequest {}).await?;

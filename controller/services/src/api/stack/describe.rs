@@ -31,7 +31,14 @@ pub(super) fn service(
     new: &Service,
     is_rollback: bool,
 ) -> Difference {
-    let details = old.map(|old| details(old, new)).unwrap_or_default();
+    let details = match old {
+        // A rollback with data starts it again on the other data.
+        Some(old) if action == Action::Replace && old.spec == new.spec && old.template == new.template => {
+            vec!["for its data".to_owned()]
+        }
+        Some(old) => details(old, new),
+        None => Vec::new(),
+    };
     let rollout = match old {
         Some(old) if action == Action::Update && old.template == new.template => String::new(),
         Some(_) if action == Action::Update && !new.spec.mode.is_job() => update(state, new, is_rollback),

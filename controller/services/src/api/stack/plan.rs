@@ -366,7 +366,10 @@ async fn try_out(
         .services_of_stack(trial.stack)
         .filter(|service| is_unfinished && first_start::has_failed(live, service))
     {
-        trial.set_up(Command::RemoveService { id: failed.id, at: trial.at })?;
+        // A rollback with data has removed it already.
+        if trial.state.service(&failed.id).is_some() {
+            trial.set_up(Command::RemoveService { id: failed.id, at: trial.at })?;
+        }
     }
     let mut differences = services(trial, live, wanted)?;
     rights::check_volumes(trial, live, wanted).await?;

@@ -127,8 +127,10 @@ fn no_snapshot(stack: &Stack, number: u64) -> Status {
     others.dedup();
 
     if others.is_empty() {
+        let which = if number == 0 { "a snapshot".to_owned() } else { format!("a snapshot at the end of revision {number}") };
         return Status::failed_precondition(format!(
-            "no deploy of stack {name} has taken a snapshot; roll back without --data, and see `ctl backup ls --stack {name}`"
+            "no deploy of stack {name} has taken {which}. If the stack was removed since, `ctl volume snapshot ls` has those from before, \
+             for `ctl volume restore`; otherwise see `ctl backup ls --stack {name}`"
         ));
     }
     let which =

@@ -81,13 +81,17 @@ fn wanted(state: &State, plan: &Plan) -> Option<Wanted> {
 fn request(state: &State, plan: &Plan, wanted: &Wanted) -> v1::SnapshotBeforeDeployRequest {
     // A stack that is removed and deployed again counts its revisions from 1.
     let name = format!("before-revision-{}-{}", plan.revision.number, plan.revision.started_at.0 / 1000);
-    let keep = state.stack(&plan.stack).map(|stack| stack.kept_snapshots()).unwrap_or_default();
+    let stack = state.stack(&plan.stack);
+    let keep = stack.map(|stack| stack.kept_snapshots()).unwrap_or_default();
+    let points = stack.into_iter().flat_map(|stack| snapshot::restore_points(stack));
 
     v1::SnapshotBeforeDeployRequest {
         volumes: wanted.volumes.iter().cloned().collect(),
         name,
         keep: keep.into_iter().collect(),
         dry_run: false,
+        keeps_unknown: stack.is_none_or(|stack| stack.current().is_none()),
+        known: points.map(|point| point.snapshot.name.clone()).collect(),
     }
 }
 
