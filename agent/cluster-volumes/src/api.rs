@@ -226,7 +226,6 @@ impl VolumeData for ClusterVolumes {
         #[expect(clippy::disallowed_methods, reason = "RemoveSnapshot names the snapshot")]
         let permit = Permit::for_command(Command::RemoveSnapshot);
         self.store().delete_snapshot(&stored, &snapshot, &label, permit).await.map_err(Fault::from)?;
-        agent_base::problems::clear(&format!("snapshot {volume}@{label}"));
         Ok(Response::new(v1::RemoveSnapshotResponse {}))
     }
 

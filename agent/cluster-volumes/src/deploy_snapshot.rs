@@ -22,6 +22,10 @@ const RENEWABLE: &str = "renewable-snapshot";
 /// Between two looks at the room of volumes that have such snapshots.
 const ROOM_POLL: Duration = Duration::from_secs(5);
 
+pub(crate) fn subject(volume: &str) -> String {
+    format!("snapshots of volume {volume}")
+}
+
 fn room(stored: &Stored) -> Result<Room, Error> {
     Room::on(&stored.data).map_err(Error::host("examine", &stored.data))
 }
@@ -169,7 +173,7 @@ impl ClusterVolumes {
             let name = &volumes[0].config.name;
             let summary =
                 format!("snapshot {name}@{label} lacks what was written after its deploy began: {fault}");
-            problems::incident(&format!("snapshot of volume {name}"), summary);
+            problems::incident(&subject(name), summary);
         }
     }
 
@@ -220,47 +224,54 @@ impl ClusterVolumes {
     /// Deletes the snapshots of deploys from volumes that are short of room, oldest first. It sleeps while there are none.
     pub(super) async fn keep_room_beside_deploy_snapshots(&self) {
         loop {
-            let mut is_needed = false;
-            for stored in self.store().marked() {
-                if stored.mark.is_some_and(|mark| mark.role == Role::Live) && !of_deploys(&stored).is_empty()
-                {
-                    is_needed = true;
-                    self.evict_deploy_snapshot(&stored).await;
-                }
-            }
+            let mut volumes = self.store().marked();
+            volumes.retain(|it| {
+                it.mark.is_some_and(|mark| mark.role == Role::Live) && !of_deploys(it).is_empty()
+            });
 
-            if is_needed {
-                tokio::time::sleep(ROOM_POLL).await;
-            } else {
+            let mut summaries = Vec::new();
+            for stored in volumes.iter().filter(|stored| is_short_of_room(stored)) {
+                summaries.extend(self.evict_deploy_snapshot(stored).await);
+            }
+            problems::set("room for snapshots", summaries);
+
+            if volumes.is_empty() {
                 self.0.new_deploy_snapshot.notified().await;
+            } else {
+                tokio::time::sleep(ROOM_POLL).await;
             }
         }
     }
 
-    async fn evict_deploy_snapshot(&self, stored: &Stored) {
-        let Some((name, snapshot)) = of_deploys(stored).into_iter().next() else { return };
-        let is_short = is_short_of_room(stored);
+    /// For a volume that is short of room. Returns what a user can do if its oldest snapshot has to stay.
+    async fn evict_deploy_snapshot(&self, stored: &Stored) -> Option<String> {
+        let (name, snapshot) = of_deploys(stored).into_iter().next()?;
         let volume = &stored.config.name;
-        let label = snapshot_name::label(&name).unwrap_or_default();
-        let subject = format!("snapshot {volume}@{label}");
+        let label = snapshot_name::label(&name)?;
+        let has_worked = !self.assignment(volume)?.keeps_deploy_snapshots;
 
-        let Some(permit) = node::evict_deploy_snapshot(snapshot, is_short) else {
-            if is_short {
-                let summary = format!(
-                    "volume {volume} is short of room; if its last deploy has worked, free some: ctl volume snapshot rm {volume}@{label}"
-                );
-                problems::incident(&subject, summary);
-            }
-            return;
+        let Some(permit) = node::evict_deploy_snapshot(snapshot, true, has_worked) else {
+            let remedy = match stored.image.size() {
+                _ if has_worked => {
+                    format!("if the last deploy is fine: ctl volume snapshot rm {volume}@{label}")
+                }
+                Some(size) => {
+                    format!("its last deploy has not worked, so: ctl volume resize {volume} {}m", size >> 19)
+                }
+                None => "its last deploy has not worked, so free some of the disk".to_owned(),
+            };
+            return Some(format!(
+                "volume {volume} is short of room, and keeps a snapshot of a deploy; {remedy}"
+            ));
         };
 
         if self.store().delete_snapshot(stored, &name, label, permit).await.is_ok() {
-            problems::incident(
-                &subject,
-                format!("{subject} was deleted, because its volume was short of room"),
-            );
+            let summary =
+                format!("snapshot {volume}@{label} was deleted, because its volume was short of room");
+            problems::incident(&subject(volume), summary);
             // The next look is to see the room that this one has freed.
             let _ = stored.snapshots().reclaim().await;
         }
+        None
     }
 }

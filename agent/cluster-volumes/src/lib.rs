@@ -524,7 +524,8 @@ impl ClusterVolumes {
                 .filter(|stored| mount.is_of_volume(&stored.config.name))?;
             // The mount of a stack that does not own the volume may ask for a size in vain.
             let gets_size = self.assignment(&mount.source).is_some_and(|assigned| assigned.size_bytes != 0);
-            let lacks_size = gets_size && !is_job && mount.volume.options.contains_key("size") && !stored.is_image;
+            let lacks_size =
+                gets_size && !is_job && mount.volume.options.contains_key("size") && !stored.is_image;
             let why = self
                 .obstacle(&mount.source)
                 .or(lacks_size.then_some("is being copied into a file system of its size"))?;

@@ -16,7 +16,9 @@ use tracing::{info, warn};
 use super::controllers::report;
 use super::repository::{self, retention};
 use super::round::Puller;
-use super::{ClusterVolumes, Fault, POLL, conversion_source, freeze, holder, old_disk, on_disk};
+use super::{
+    ClusterVolumes, Fault, POLL, conversion_source, deploy_snapshot, freeze, holder, old_disk, on_disk,
+};
 use crate::round::mark;
 
 /// Until a step that has failed is tried again.
@@ -30,6 +32,7 @@ fn clear_problems(name: &str) {
         holder::size_subject(name),
         old_disk::subject(name),
         freeze::subject(name),
+        deploy_snapshot::subject(name),
     ];
     for subject in subjects {
         problems::clear(&subject);
@@ -210,6 +213,8 @@ impl ClusterVolumes {
         let mark = Mark { needs_lease: assigned.lease_ms != 0, ..mark(assigned, MarkRole::Live) };
         self.store().rename(&assigned.replacement, &assigned.name, Some(mark), Some(labels)).await?;
 
+        self.0.new_deploy_snapshot.notify_one();
+
         match self.store().stored(&assigned.name).filter(conversion_source::is_conversion) {
             Some(converted) => Ok(conversion_source::Source::remove(&converted)?),
             None => Ok(()),
@@ -235,7 +240,8 @@ impl ClusterVolumes {
             }
         }
 
-        let is_converted = store.stored(&assigned.replacement).is_some_and(|it| conversion_source::is_conversion(&it));
+        let is_converted =
+            store.stored(&assigned.replacement).is_some_and(|it| conversion_source::is_conversion(&it));
         let origin = if permit.reason() != Reason::Command(Command::Replace) {
             Origin::Removed
         } else if assigned.pending() == Pending::Replace && !is_converted {

@@ -135,6 +135,8 @@ fn assignment(state: &State, volume: &Volume, node: &NodeId) -> Option<v1::Volum
         revision: volume.revision.current,
         labels: volume.labels.clone(),
         size_bytes: volume.options.size.unwrap_or_default(),
+        keeps_deploy_snapshots: role == Role::Holder
+            && controller_core::volume::snapshot::are_all_needed(state, volume),
         is_plain: !volume.is_cluster_wide(),
         trash_before_epoch: volume.trash_before_epoch,
         refill: state.protection().replacements.refills.get(&volume.name).map(|refill| v1::AssignedRefill {

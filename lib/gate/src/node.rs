@@ -197,10 +197,14 @@ pub fn surplus_deploy_snapshot(snapshot: DeploySnapshot, is_kept: bool) -> Optio
 }
 
 /// Permits deleting a deploy's snapshot for the room that it takes. The newest has its day, or a migration that rewrites all
-/// data would push out the snapshot that is to undo it.
+/// data would push out the snapshot that is to undo it. `has_worked` says that the last deploy of its stack is known to have.
 #[must_use]
-pub fn evict_deploy_snapshot(snapshot: DeploySnapshot, is_short_of_room: bool) -> Option<Permit> {
-    let must_stay = snapshot.newer == 0 && snapshot.age < TRASH_PERIOD;
+pub fn evict_deploy_snapshot(
+    snapshot: DeploySnapshot,
+    is_short_of_room: bool,
+    has_worked: bool,
+) -> Option<Permit> {
+    let must_stay = !has_worked || snapshot.newer == 0 && snapshot.age < TRASH_PERIOD;
     permit_if(is_short_of_room && !must_stay, Policy::DeploySnapshot)
 }
 
@@ -397,12 +401,16 @@ mod tests {
     #[test]
     fn the_snapshot_of_the_last_deploy_has_its_day_however_little_room_is_left() {
         let last = DeploySnapshot::default();
-        assert_eq!([evict_deploy_snapshot(last, true), surplus_deploy_snapshot(last, false)], [None; 2]);
-        assert!(evict_deploy_snapshot(DeploySnapshot { age: TRASH_PERIOD, ..last }, true).is_some());
+        assert_eq!(
+            [evict_deploy_snapshot(last, true, true), surplus_deploy_snapshot(last, false)],
+            [None; 2]
+        );
+        assert!(evict_deploy_snapshot(DeploySnapshot { age: TRASH_PERIOD, ..last }, true, true).is_some());
 
         let old = DeploySnapshot { newer: KEPT_DEPLOY_SNAPSHOTS, age: 100 * TRASH_PERIOD };
-        assert_eq!([evict_deploy_snapshot(old, false), surplus_deploy_snapshot(old, true)], [None; 2]);
+        assert_eq!([evict_deploy_snapshot(old, false, true), surplus_deploy_snapshot(old, true)], [None; 2]);
         assert!(surplus_deploy_snapshot(old, false).is_some());
+        assert_eq!(evict_deploy_snapshot(old, true, false), None, "it may be the only good data");
     }
 
     #[test]

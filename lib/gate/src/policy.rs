@@ -144,7 +144,7 @@ impl Policy {
             Self::DeploySnapshot => Description {
                 act: Act::Delete,
                 what: "a snapshot that was taken before a deploy is deleted",
-                when: "three newer ones exist and it is not from before the first of several failed deploys, or its volume is 90 % full, or the disk of a volume without a size 95 %; the newest then stays for a day",
+                when: "three newer ones exist, or the last deploy has worked and the volume is short of room; the one from before the first of several failed deploys stays",
                 undo: "only from a backup; `ctl volume snapshot` takes one that stays",
             },
             Self::Unfinished => Description {

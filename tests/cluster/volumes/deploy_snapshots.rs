@@ -57,11 +57,16 @@ fn the_good_snapshot_outlasts_down_and_any_number_of_failed_ups() {
         app.sh("app_db.1", "echo one >>/data/rows");
         printed_rollback(app, &file("echo ruined >/data/rows; exit 1", SIZED, ""));
         let listed = app.ctl("volume snapshot ls app_data");
-        let good = listed.split_whitespace().find(|word| word.contains("@before-revision-2-")).expect("it is listed");
+        let good = listed
+            .split_whitespace()
+            .find(|word| word.contains("@before-revision-2-"))
+            .expect("it is listed");
 
         app.ctl("down --yes");
         for attempt in 0..4 {
-            let job = format!("  step: {{image: busybox, command: [sh, -c, 'exit 1; {attempt}'], restart: 'no', deploy: {{mode: replicated-job, restart_policy: {{condition: none}}}}}}");
+            let job = format!(
+                "  step: {{image: busybox, command: [sh, -c, 'exit 1; {attempt}'], restart: 'no', deploy: {{mode: replicated-job, restart_policy: {{condition: none}}}}}}"
+            );
             app.write("compose.yaml", format!("{TASK}{}", file(&format!("{checks}; {GOOD}"), SIZED, &job)));
             app.refused("deploy --yes", "ctl volume snapshot ls");
         }

@@ -79,7 +79,8 @@ async fn is_snapshot_quick(stored: &Stored) -> bool {
         return true;
     }
     let has_few_files = |size: reflink::Size| size.entries <= reflink::MANY_FILES;
-    stored.can_have_snapshots() && reflink::measure(&stored.data, reflink::MANY_FILES).await.is_ok_and(has_few_files)
+    stored.can_have_snapshots()
+        && reflink::measure(&stored.data, reflink::MANY_FILES).await.is_ok_and(has_few_files)
 }
 
 impl ClusterVolumes {

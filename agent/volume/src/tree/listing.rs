@@ -92,7 +92,9 @@ impl Listing {
     pub(crate) fn read(root: &Root, earlier: &Self) -> io::Result<Self> {
         let listing = Self::read_at_most(root, earlier, MAX_ENTRIES)?;
         if listing.entries.len() > MAX_ENTRIES {
-            return Err(io::Error::other(format!("it has more than {MAX_ENTRIES} files; only btrfs takes so many")));
+            return Err(io::Error::other(format!(
+                "it has more than {MAX_ENTRIES} files; only btrfs takes so many"
+            )));
         }
         Ok(listing)
     }

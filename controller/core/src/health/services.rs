@@ -439,7 +439,8 @@ fn check_stacks(report: &mut Report<'_>) {
 
         let name = &stack.name;
         let way_back = crate::volume::snapshot::way_back(stack);
-        let way_back = way_back.map(|command| format!("; if that has damaged its data: {command}")).unwrap_or_default();
+        let way_back =
+            way_back.map(|command| format!("; if that has damaged its data: {command}")).unwrap_or_default();
         let finding = |outcome: &str| Finding {
             summary: format!("the deploy of stack {name} {outcome}: {}{way_back}", last.message),
             command: format!("ctl stack logs --revision {} --tail 20 {name}", last.number),

@@ -86,6 +86,8 @@ pub struct DeploySnapshot {
     pub volumes: BTreeSet<String>,
     /// The snapshot of these services' volumes is taken again between their old and their new task.
     pub renewed_by: BTreeSet<String>,
+    /// An earlier deploy had failed on this data, so it is not as the last revision that worked has left it.
+    pub follows_failure: bool,
     /// The stack as it ran, changes by hand included.
     pub content: Arc<StackContent>,
 }

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 
 use container_spec::mount::Kind;
 
+use super::cluster::owner;
 use super::group::all_sources;
 use crate::generation::REFLINKS;
-use crate::object::{DeploySnapshot, Stack, StackContent, StackRevision, StackService, StackState};
+use crate::object::{DeploySnapshot, Stack, StackContent, StackRevision, StackService, StackState, Volume};
 use crate::state::State;
 
 /// The snapshot that a deploy should take.
@@ -150,15 +151,33 @@ pub fn restore_points(stack: &Stack) -> impl DoubleEndedIterator<Item = RestoreP
     })
 }
 
-/// The first snapshot after revision `to`; without one, that of the last deploy. The snapshot before a rollback is passed
+/// The snapshot of the end of revision `to`; without one, that of the last deploy. The snapshot before a rollback is passed
 /// over then, because it has what somebody wanted to undo.
 #[must_use]
 pub fn restore_point(stack: &Stack, to: Option<u64>) -> Option<RestorePoint<'_>> {
     let mut points = restore_points(stack);
     match to {
-        Some(number) => points.find(|point| point.deployed.is_some_and(|deployed| deployed.number == number)),
+        Some(number) => points.find(|point| {
+            !point.snapshot.follows_failure
+                && point.deployed.is_some_and(|deployed| deployed.number == number)
+        }),
         None => points.rfind(|point| point.before.restores.is_none()),
     }
+}
+
+/// Whether a deploy that took a snapshot has failed since the last one that worked.
+#[must_use]
+pub fn has_failed_on_data(stack: &Stack) -> bool {
+    let worked = stack.current().map_or(0, |current| current.number);
+    restore_points(stack).any(|point| point.before.number > worked)
+}
+
+/// Whether a volume's snapshots of deploys may be the only good data: its stack was removed, or its last deploy has not worked.
+#[must_use]
+pub fn are_all_needed(state: &State, volume: &Volume) -> bool {
+    state
+        .stack(owner::stack_of(volume))
+        .is_none_or(|stack| stack.current().is_none() || has_failed_on_data(stack))
 }
 
 /// The command that returns to program and data from before all deploys that have failed since the last one that worked.
@@ -167,7 +186,8 @@ pub(crate) fn way_back(stack: &Stack) -> Option<String> {
     let Some(worked) = stack.current() else {
         return restore_point(stack, None).map(|_| format!("ctl stack rollback --data {name}"));
     };
-    restore_point(stack, Some(worked.number)).map(|_| format!("ctl stack rollback --data --to {} {name}", worked.number))
+    restore_point(stack, Some(worked.number))
+        .map(|_| format!("ctl stack rollback --data --to {} {name}", worked.number))
 }
 
 #[cfg(test)]
@@ -223,7 +243,10 @@ mod tests {
     fn no_snapshot_is_taken_again_after_a_migration() {
         let all = ["db", "migrate", "files"];
         assert_eq!(decided(&all, &all).unwrap(), "{db, files} {db, files} {db}");
-        assert_eq!(decided(&["db", "files"], &["db", "files"]).unwrap(), "{db, files} {db, files} {db, files}");
+        assert_eq!(
+            decided(&["db", "files"], &["db", "files"]).unwrap(),
+            "{db, files} {db, files} {db, files}"
+        );
     }
 
     fn history(states: &[StackState]) -> Stack {
@@ -245,6 +268,16 @@ mod tests {
         assert!(restore_point(&stack, Some(2)).is_none());
         assert!(way_back(&stack).unwrap().starts_with("ctl stack rollback --data --to 1"));
         assert_eq!(way_back(&history(&[Deployed])), None);
+    }
+
+    #[test]
+    fn a_later_snapshot_never_stands_in_for_the_end_of_a_revision() {
+        let mut stack = history(&[StackState::Deployed, StackState::RolledBack, StackState::RolledBack]);
+        assert!(has_failed_on_data(&stack) && !has_failed_on_data(&history(&[StackState::Deployed])));
+
+        stack.revisions[1].snapshot = None;
+        stack.revisions[2].snapshot.as_mut().unwrap().follows_failure = true;
+        assert!(restore_point(&stack, Some(1)).is_none());
     }
 
     #[test]

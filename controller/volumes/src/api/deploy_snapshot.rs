@@ -87,7 +87,7 @@ impl Restore {
             let Some(snapshot) = listed.snapshots.iter().rfind(|snapshot| snapshot.name == self.snapshot)
             else {
                 return Err(refused(format!(
-                    "volume {name} no longer has the snapshot {}. If a restore or a move has left it in the trash, see `ctl volume trash`; \
+                    "volume {name} no longer has the snapshot {}. If a restore or a move has left it in the trash, `ctl volume undelete` with the key from `ctl volume trash` brings it back; \
                      otherwise see `ctl backup ls`",
                     self.snapshot
                 )));
@@ -103,7 +103,9 @@ impl Restore {
             && first != last
         {
             let seconds = (last - first).div_ceil(1000);
-            lines.push(format!("these times are up to {seconds} s apart, so one volume may refer to what another lacks"));
+            lines.push(format!(
+                "these times are up to {seconds} s apart, so one volume may refer to what another lacks"
+            ));
         }
         Ok(lines)
     }

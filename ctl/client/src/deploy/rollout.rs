@@ -223,9 +223,14 @@ fn ways_back(stack: &Stack, failed: &StackRevision) -> Vec<String> {
 
     // An earlier attempt may have damaged the data already.
     if let Some(worked) = stack.revisions.iter().rfind(|revision| revision.state() == State::Deployed)
-        && let Some(first) = stack.revisions.iter().find(|it| it.number > worked.number && !it.snapshot.is_empty())
+        && let Some(first) =
+            stack.revisions.iter().find(|it| it.number > worked.number && !it.snapshot.is_empty())
         && first.number != failed.number
-        && !failed.differences.iter().flat_map(|it| &it.details).any(|detail| detail.ends_with(&first.snapshot))
+        && !failed
+            .differences
+            .iter()
+            .flat_map(|it| &it.details)
+            .any(|detail| detail.ends_with(&first.snapshot))
     {
         hints.push(format!(
             "revision {} has failed too; to return to before that:  ctl stack rollback --data --to {} {name}",
@@ -241,7 +246,11 @@ fn ways_back(stack: &Stack, failed: &StackRevision) -> Vec<String> {
         );
     }
     if has_own {
-        let what = if hints.is_empty() { "to return to program and data from before it" } else { "to undo only this attempt" };
+        let what = if hints.is_empty() {
+            "to return to program and data from before it"
+        } else {
+            "to undo only this attempt"
+        };
         hints.push(format!("{what}:  ctl stack rollback --data {name}"));
     }
     hints

@@ -41,7 +41,9 @@ pub(super) async fn run(
         match tokio::time::timeout(Duration::from_secs(1), &mut converting).await {
             Ok(answer) => answer?,
             Err(_) => {
-                output::note(&format!("copying volume {name} while it is in use; its tasks then restart once"));
+                output::note(&format!(
+                    "copying volume {name} while it is in use; its tasks then restart once"
+                ));
                 converting.await?
             }
         };

@@ -121,13 +121,15 @@ pub(super) async fn with_data(
 
 fn no_snapshot(stack: &Stack, number: u64) -> Status {
     let name = &stack.name;
-    let mut others: Vec<String> = snapshot::restore_points(stack)
-        .filter_map(|point| Some(point.deployed?.number.to_string()))
-        .collect();
-    others.dedup();
+    let points = snapshot::restore_points(stack).filter(|point| !point.snapshot.follows_failure);
+    let others: Vec<String> = points.filter_map(|point| Some(point.deployed?.number.to_string())).collect();
 
     if others.is_empty() {
-        let which = if number == 0 { "a snapshot".to_owned() } else { format!("a snapshot at the end of revision {number}") };
+        let which = if number == 0 {
+            "a snapshot".to_owned()
+        } else {
+            format!("a snapshot at the end of revision {number}")
+        };
         return Status::failed_precondition(format!(
             "no deploy of stack {name} has taken {which}. If the stack was removed since, `ctl volume snapshot ls` has those from before, \
              for `ctl volume restore`; otherwise see `ctl backup ls --stack {name}`"
@@ -143,14 +145,17 @@ fn no_snapshot(stack: &Stack, number: u64) -> Status {
 
 /// A warning if the snapshot was taken after another deploy had failed on the same data.
 fn earlier_failure(stack: &Stack, point: RestorePoint<'_>) -> Option<String> {
-    let deployed = point.deployed?.number;
-    let first = snapshot::restore_point(stack, Some(deployed))?.before.number;
-    if first == point.before.number {
+    if !point.snapshot.follows_failure {
         return None;
     }
-    Some(format!(
-        "revision {first} had failed before this snapshot was taken; for the data from before that, add --to {deployed}"
-    ))
+
+    let warning = "another deploy had failed before this snapshot was taken";
+    match point.deployed.filter(|deployed| snapshot::restore_point(stack, Some(deployed.number)).is_some()) {
+        Some(deployed) => {
+            Some(format!("{warning}; for the data from before that, add --to {}", deployed.number))
+        }
+        None => Some(warning.to_owned()),
+    }
 }
 
 pub(super) fn differences(restore: &Restore) -> impl Iterator<Item = Difference> {

@@ -60,7 +60,10 @@ pub(super) async fn take(context: &Context, plan: &mut Plan) {
     volumes.retain(|volume| !left_out.contains_key(volume));
     if !volumes.is_empty() {
         let content = Arc::new(plan.before.clone());
-        plan.revision.snapshot = Some(DeploySnapshot { name: request.name, volumes, renewed_by, content });
+        let follows_failure =
+            state.stack(&plan.stack).is_some_and(|stack| snapshot::has_failed_on_data(stack));
+        plan.revision.snapshot =
+            Some(DeploySnapshot { name: request.name, volumes, renewed_by, follows_failure, content });
     }
 }
 
