@@ -305,7 +305,10 @@ impl Plan {
                 client.warn(&format!("volume {volume} has got no snapshot after all: {why}"));
             }
         }
-        Ok(Rollout::new(client, self.stacks, self.stack, started.revision))
+
+        let mut rollout = Rollout::new(client, self.stacks, self.stack, started.revision);
+        rollout.without_snapshot = started.without_snapshot.into_keys().collect();
+        Ok(rollout)
     }
 }
 

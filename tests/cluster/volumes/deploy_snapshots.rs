@@ -71,7 +71,7 @@ fn the_good_snapshot_outlasts_down_and_any_number_of_failed_ups() {
             app.refused("deploy --yes", "ctl volume snapshot ls");
         }
         let said = programs::said(&programs::output(&mut app.command("stack rollback --yes --data app")));
-        assert!(said.contains("returns to its data"), "{said}");
+        assert!(said.contains("returns to its data") && said.contains("so all are removed"), "{said}");
 
         app.ctl(&format!("volume restore {good}"));
         app.deploy(&file(GOOD, SIZED, ""));
@@ -121,18 +121,24 @@ fn the_plan_says_why_a_volume_gets_no_snapshot_and_old_ones_give_way() {
         let advice = said.lines().find_map(|line| line.split_once("To save it first: ctl "));
         app.ctl(advice.expect("the plan offers a backup").1.trim());
 
+        let bad = format!("{TASK}{}", file("exit 1", "", ""));
+        app.write("compose.yaml", bad);
+        app.refused("deploy --yes", "volume app_data had no snapshot");
+
         app.ctl("volume convert app_data --size 512m");
-        for number in [3, 4] {
+        for number in [4, 5] {
             assert!(plan(&version(number, "")).contains("gets a snapshot first"));
         }
 
+        app.refused("stack rollback --yes --data --to 2 app", "--to can name revision 4");
+
         app.sh("app_db.1", "fallocate -l $(($(df -k /data | awk 'END {print $4}') - 30000))K /data/big");
-        app.laptop.wait_for_output("volume snapshot ls app_data", "revision-4");
+        app.laptop.wait_for_output("volume snapshot ls app_data", "revision-5");
         itest::wait::until_true("the older snapshot goes", || {
-            !app.ctl("volume snapshot ls app_data").contains("revision-3")
+            !app.ctl("volume snapshot ls app_data").contains("revision-4")
         });
-        assert!(plan(&version(5, "")).contains("gets no snapshot: a snapshot may come to take"));
-        assert!(app.ctl("volume snapshot ls app_data").contains("revision-4"), "the newest has its day");
+        assert!(plan(&version(6, "")).contains("gets no snapshot: a snapshot may come to take"));
+        assert!(app.ctl("volume snapshot ls app_data").contains("revision-5"), "the newest has its day");
     });
 }
 

@@ -44,7 +44,7 @@ fn revision(revision: &StackRevision) -> v1::StackRevision {
         differences: revision.differences.iter().map(difference).collect(),
         restores: revision.restores.unwrap_or_default(),
         commit: revision.commit.as_ref().map(commit),
-        snapshot: revision.snapshot.as_ref().map(|snapshot| snapshot.name.clone()).unwrap_or_default(),
+        snapshot: revision.taken_snapshot().map(|snapshot| snapshot.name.clone()).unwrap_or_default(),
     }
 }
 

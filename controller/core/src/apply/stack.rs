@@ -40,6 +40,8 @@ pub(super) fn change(
     if !matches!(step, StackStep::Advance { .. }) {
         // A task may wait for a node that also suits services which the deploy will now not create.
         next.index.placement = next.version;
+        // Nodes keep all snapshots of deploys until one has worked.
+        next.index.cluster_volumes = next.version;
     }
     if stack.rollout.is_none() {
         // Tasks that have outlasted the deploy are not jobs, so they may be resumed from now on.

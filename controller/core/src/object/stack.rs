@@ -83,6 +83,7 @@ pub struct StackRevision {
 pub struct DeploySnapshot {
     /// Each of the volumes has a snapshot of this name.
     pub name: String,
+    /// Empty if the deploy should have taken a snapshot, and no volume could get one.
     pub volumes: BTreeSet<String>,
     /// The snapshot of these services' volumes is taken again between their old and their new task.
     pub renewed_by: BTreeSet<String>,
@@ -95,6 +96,12 @@ pub struct DeploySnapshot {
 impl StackRevision {
     /// How the message of one that a user has cancelled begins.
     pub const CANCELLED_BY: &str = "cancelled by";
+
+    /// Its snapshot, if any volume has got that.
+    #[must_use]
+    pub fn taken_snapshot(&self) -> Option<&DeploySnapshot> {
+        self.snapshot.as_ref().filter(|snapshot| !snapshot.volumes.is_empty())
+    }
 }
 
 /// How far a revision is.
@@ -347,10 +354,10 @@ impl Stack {
     #[must_use]
     pub fn kept_snapshots(&self) -> BTreeSet<String> {
         let worked = self.current().map_or(0, |current| current.number);
-        let since = self.revisions.iter().filter(|revision| revision.number > worked);
-        let first = since.flat_map(|revision| &revision.snapshot).next();
+        let mut since = self.revisions.iter().filter(|revision| revision.number > worked);
+        let first = since.find_map(StackRevision::taken_snapshot);
 
-        let last = self.revisions.iter().rev().flat_map(|revision| &revision.snapshot).take(2);
+        let last = self.revisions.iter().rev().filter_map(StackRevision::taken_snapshot).take(2);
         last.chain(first).map(|snapshot| snapshot.name.clone()).collect()
     }
 }

@@ -124,7 +124,7 @@ pub fn volumes_of(state: &State, stack: &str, service: &StackService) -> BTreeSe
 /// The name of the snapshot that is to be taken again before a task of this service starts.
 pub(crate) fn renewed_by<'a>(stack: &'a Stack, service: &str) -> Option<&'a str> {
     let revision = stack.revisions.last()?;
-    let snapshot = revision.snapshot.as_ref()?;
+    let snapshot = revision.taken_snapshot()?;
     let has_its_turn = stack.rollout.as_ref()?.applied.contains_key(service);
 
     if revision.state != StackState::Deploying || !has_its_turn || !snapshot.renewed_by.contains(service) {
@@ -147,7 +147,7 @@ pub struct RestorePoint<'a> {
 pub fn restore_points(stack: &Stack) -> impl DoubleEndedIterator<Item = RestorePoint<'_>> {
     stack.revisions.iter().filter_map(|before| {
         let deployed = stack.deployed().find(|earlier| earlier.number < before.number);
-        Some(RestorePoint { before, deployed, snapshot: before.snapshot.as_ref()? })
+        Some(RestorePoint { before, deployed, snapshot: before.taken_snapshot()? })
     })
 }
 
@@ -161,15 +161,18 @@ pub fn restore_point(stack: &Stack, to: Option<u64>) -> Option<RestorePoint<'_>>
             !point.snapshot.follows_failure
                 && point.deployed.is_some_and(|deployed| deployed.number == number)
         }),
-        None => points.rfind(|point| point.before.restores.is_none()),
+        None => {
+            let last = stack.revisions.iter().rfind(|revision| revision.restores.is_none())?;
+            points.find(|point| point.before.number == last.number)
+        }
     }
 }
 
-/// Whether a deploy that took a snapshot has failed since the last one that worked.
+/// Whether a deploy that ran a new program on data has failed since the last one that worked.
 #[must_use]
 pub fn has_failed_on_data(stack: &Stack) -> bool {
     let worked = stack.current().map_or(0, |current| current.number);
-    restore_points(stack).any(|point| point.before.number > worked)
+    stack.revisions.iter().any(|revision| revision.number > worked && revision.snapshot.is_some())
 }
 
 /// Whether a volume's snapshots of deploys may be the only good data: its stack was removed, or its last deploy has not worked.
@@ -251,7 +254,11 @@ mod tests {
 
     fn history(states: &[StackState]) -> Stack {
         let revision = |(number, state): (u64, &StackState)| {
-            let snapshot = DeploySnapshot { name: number.to_string(), ..DeploySnapshot::default() };
+            let snapshot = DeploySnapshot {
+                name: number.to_string(),
+                volumes: ["db".to_owned()].into(),
+                ..DeploySnapshot::default()
+            };
             StackRevision { number, state: *state, snapshot: Some(snapshot), ..StackRevision::default() }
         };
         Stack { revisions: (1..).zip(states).map(revision).collect(), ..Stack::default() }
@@ -278,6 +285,15 @@ mod tests {
         stack.revisions[1].snapshot = None;
         stack.revisions[2].snapshot.as_mut().unwrap().follows_failure = true;
         assert!(restore_point(&stack, Some(1)).is_none());
+    }
+
+    #[test]
+    fn a_last_deploy_without_a_snapshot_leads_to_no_earlier_one() {
+        let mut stack = history(&[StackState::Deployed, StackState::Deployed, StackState::RolledBack]);
+        stack.revisions[2].snapshot = Some(DeploySnapshot::default());
+
+        assert!(restore_point(&stack, None).is_none() && has_failed_on_data(&stack));
+        assert_eq!(Vec::from_iter(stack.kept_snapshots()), ["1", "2"]);
     }
 
     #[test]

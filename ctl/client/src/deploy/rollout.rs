@@ -31,6 +31,8 @@ pub struct Rollout {
     pub stack: String,
     /// The number of the revision; 0 if nothing had to change.
     pub revision: u64,
+    /// The volumes that a new program writes, and that have got no snapshot.
+    pub(super) without_snapshot: BTreeSet<String>,
     target: Target,
     stacks: Stacks,
     /// Of the service that made the revision fail.
@@ -47,6 +49,7 @@ impl Rollout {
         Self {
             stack,
             revision,
+            without_snapshot: BTreeSet::new(),
             target: client.target.clone(),
             stacks,
             last_log_lines: Vec::new(),
@@ -72,7 +75,7 @@ impl Rollout {
             _ if restores_data(failed) => {
                 format!("the volumes are back at their snapshot; {}", self.see_tasks())
             }
-            State::RolledBack if !failed.snapshot.is_empty() => {
+            State::RolledBack if !failed.snapshot.is_empty() || !self.without_snapshot.is_empty() => {
                 "its services were rolled back, and its data is as the deploy has left it".to_owned()
             }
             State::RolledBack => "all of it was rolled back; the stack is as it was before".to_owned(),
@@ -95,6 +98,11 @@ impl Rollout {
                 .hint(format!("the whole log:  ctl stack logs --revision {} {}", self.revision, self.stack));
         }
         error = error.hint(next);
+        for volume in &self.without_snapshot {
+            error = error.hint(format!(
+                "volume {volume} had no snapshot, so no rollback returns it; if it is damaged:  ctl backup ls --volume {volume}"
+            ));
+        }
         error.hints.extend(ways_back(&stack, failed));
         Err(error)
     }

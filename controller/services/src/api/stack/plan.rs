@@ -312,8 +312,6 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
         }
         Goal::RollBackWithData { number } => {
             let (content, volumes) = rollback::with_data(&mut trial, &mut revision, &before, number).await?;
-            // Should this fail, the newer programs must not come back to the older data.
-            before = content.clone();
             restore = Some(volumes);
             content
         }
@@ -331,6 +329,10 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
     differences.extend(describe::rest(&state, &before, &trial.state, &wanted, &name, is_removal));
     differences.extend(restore.iter().flat_map(rollback::differences));
     revision.differences = differences.into();
+    if restore.is_some() {
+        // Should this fail, the newer programs must not come back to the older data.
+        before = wanted.clone();
+    }
     revision.content = Arc::new(wanted);
     let Trial { warnings, setup, new_ports, .. } = trial;
     let version = stack.map_or(0, |stack| stack.version);

@@ -102,6 +102,12 @@ pub(super) async fn with_data(
     }
     let earlier = content::rolled_back(trial, &content::as_it_runs(&earlier)?, true);
 
+    if earlier.services.is_empty() {
+        let warning =
+            "the stack had no services at that time, so all are removed; deploy its earlier file afterwards";
+        trial.warnings.push(warning.to_owned());
+    }
+
     let mut unrestored = std::collections::BTreeSet::new();
     for service in &live.services {
         let written = snapshot::volumes_of(&state, trial.stack, service);

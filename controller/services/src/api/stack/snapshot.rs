@@ -58,13 +58,14 @@ pub(super) async fn take(context: &Context, plan: &mut Plan) {
 
     let Wanted { mut volumes, renewed_by, .. } = wanted;
     volumes.retain(|volume| !left_out.contains_key(volume));
-    if !volumes.is_empty() {
-        let content = Arc::new(plan.before.clone());
-        let follows_failure =
-            state.stack(&plan.stack).is_some_and(|stack| snapshot::has_failed_on_data(stack));
-        plan.revision.snapshot =
-            Some(DeploySnapshot { name: request.name, volumes, renewed_by, follows_failure, content });
+    if volumes.is_empty() && plan.without_snapshot.is_empty() {
+        return;
     }
+
+    let content = if volumes.is_empty() { Arc::default() } else { Arc::new(plan.before.clone()) };
+    let follows_failure = state.stack(&plan.stack).is_some_and(|stack| snapshot::has_failed_on_data(stack));
+    plan.revision.snapshot =
+        Some(DeploySnapshot { name: request.name, volumes, renewed_by, follows_failure, content });
 }
 
 fn wanted(state: &State, plan: &Plan) -> Option<Wanted> {
