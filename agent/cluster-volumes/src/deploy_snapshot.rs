@@ -32,14 +32,16 @@ fn room(stored: &Stored) -> Result<Room, Error> {
 
 fn is_short_of_room(stored: &Stored) -> bool {
     room(stored).is_ok_and(|room| {
-        if stored.is_image { room.free < room.total / 10 } else { room.is_below(Level::Short) }
+        if stored.is_image { room.free < room.total / 10 } else { room.is_below(Level::AboveTrash) }
     })
 }
 
 /// Fails unless a snapshot is quick, and could not fill the volume even if all data were written anew.
 async fn check_cheap(stored: &Stored) -> Result<(), Fault> {
     if !stored.can_have_snapshots() {
-        return Err(Fault::refused("it has no size, and its node's disk has no reflinks"));
+        return Err(Fault::refused(
+            "it has no size yet, and its node's disk has no reflinks; `ctl volume convert` gives it one",
+        ));
     }
 
     let size = reflink::measure(&stored.data, MANY_FILES).await?;
@@ -256,9 +258,9 @@ impl ClusterVolumes {
                     format!("if the last deploy is fine: ctl volume snapshot rm {volume}@{label}")
                 }
                 Some(size) => {
-                    format!("its last deploy has not worked, so: ctl volume resize {volume} {}m", size >> 19)
+                    format!("a deploy has failed since, so: ctl volume resize {volume} {}m", size >> 19)
                 }
-                None => "its last deploy has not worked, so free some of the disk".to_owned(),
+                None => "a deploy has failed since, so free some of the disk".to_owned(),
             };
             return Some(format!(
                 "volume {volume} is short of room, and keeps a snapshot of a deploy; {remedy}"

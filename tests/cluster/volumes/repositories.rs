@@ -288,7 +288,11 @@ fn a_full_store_and_a_damaged_repository_are_findings_whose_advice_works() {
         // Without room even for restic's lock, intact backups still pass their check.
         disk.fill(0);
         app.ctl("backup verify --volume app_data");
-        app.refused("backup create --stack app", "make room there");
+        // A backup that the cluster has begun by itself may give room back after the disk was filled.
+        wait_for_text("restic has no room for its lock", "make room there", || {
+            disk.fill(0);
+            programs::said(&programs::output(&mut app.command("backup create --stack app")))
+        });
         disk.free();
 
         let repository = store.join("app_data");

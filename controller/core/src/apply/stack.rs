@@ -177,10 +177,11 @@ fn begin(stack: &mut Stack, revision: &StackRevision) -> Result<(), Refusal> {
     let number = stack.revisions.last().map_or(1, |last| last.number + 1);
     stack.revisions.push(StackRevision { number, ..revision.clone() });
     if stack.revisions.len() > HISTORY {
-        // However many deploys fail, the last two that worked stay, and the few with a snapshot.
-        let with_snapshot = stack.revisions.iter().filter(|revision| revision.snapshot.is_some());
-        let kept: Vec<u64> =
-            stack.deployed().take(2).chain(with_snapshot).map(|revision| revision.number).collect();
+        // However many deploys fail, the last two that worked stay, and those on both sides of a snapshot.
+        let mut kept: Vec<u64> = stack.deployed().take(2).map(|revision| revision.number).collect();
+        for point in crate::volume::snapshot::restore_points(stack) {
+            kept.extend(point.deployed.into_iter().chain([point.before]).map(|revision| revision.number));
+        }
         let oldest = stack.revisions.iter().position(|revision| !kept.contains(&revision.number));
         stack.revisions.remove(oldest.unwrap_or_default());
     }

@@ -349,14 +349,25 @@ impl Stack {
         self.contents().flat_map(|content| &content.files)
     }
 
-    /// The snapshots that stay when another is taken: the last two, and the first since a deploy has worked. However often a
-    /// failing deploy is tried again, the data from before the first attempt is kept.
+    /// The snapshot from before the first deploy that has failed since a new program last worked on the data, or the data was
+    /// rolled back. It may be the only good data, whatever else was deployed since.
+    #[must_use]
+    pub fn snapshot_before_failures(&self) -> Option<&DeploySnapshot> {
+        let settles_data = |revision: &&StackRevision| match revision.restores {
+            None => revision.snapshot.is_some(),
+            Some(_) => revision.differences.iter().any(|difference| difference.kind == "volume"),
+        };
+        let settled = self.deployed().find(settles_data).map_or(0, |revision| revision.number);
+
+        let mut failed =
+            self.revisions.iter().filter(|it| it.number > settled && it.state != StackState::Deployed);
+        failed.find_map(StackRevision::taken_snapshot)
+    }
+
+    /// The snapshots that stay when another is taken: the last two, and [`Stack::snapshot_before_failures`].
     #[must_use]
     pub fn kept_snapshots(&self) -> BTreeSet<String> {
-        let worked = self.current().map_or(0, |current| current.number);
-        let mut since = self.revisions.iter().filter(|revision| revision.number > worked);
-        let first = since.find_map(StackRevision::taken_snapshot);
-
+        let first = self.snapshot_before_failures();
         let last = self.revisions.iter().rev().filter_map(StackRevision::taken_snapshot).take(2);
         last.chain(first).map(|snapshot| snapshot.name.clone()).collect()
     }

@@ -175,12 +175,13 @@ pub fn has_failed_on_data(stack: &Stack) -> bool {
     stack.revisions.iter().any(|revision| revision.number > worked && revision.snapshot.is_some())
 }
 
-/// Whether a volume's snapshots of deploys may be the only good data: its stack was removed, or its last deploy has not worked.
+/// Whether a volume's snapshots of deploys may be the only good data: its stack was removed, or a deploy has failed and
+/// no new program has worked since.
 #[must_use]
 pub fn are_all_needed(state: &State, volume: &Volume) -> bool {
-    state
-        .stack(owner::stack_of(volume))
-        .is_none_or(|stack| stack.current().is_none() || has_failed_on_data(stack))
+    state.stack(owner::stack_of(volume)).is_none_or(|stack| {
+        stack.current().is_none() || has_failed_on_data(stack) || stack.snapshot_before_failures().is_some()
+    })
 }
 
 /// The command that returns to program and data from before all deploys that have failed since the last one that worked.
@@ -294,6 +295,17 @@ mod tests {
 
         assert!(restore_point(&stack, None).is_none() && has_failed_on_data(&stack));
         assert_eq!(Vec::from_iter(stack.kept_snapshots()), ["1", "2"]);
+    }
+
+    #[test]
+    fn only_a_new_program_that_works_ends_the_need_for_the_data_from_before_a_failure() {
+        use StackState::{Deployed, RolledBack};
+        let mut stack = history(&[Deployed, RolledBack, Deployed, RolledBack, RolledBack, RolledBack]);
+        assert_eq!(Vec::from_iter(stack.kept_snapshots()), ["4", "5", "6"]);
+
+        // That deploy has only changed a variable.
+        stack.revisions[2].snapshot = None;
+        assert_eq!(Vec::from_iter(stack.kept_snapshots()), ["2", "5", "6"]);
     }
 
     #[test]
