@@ -63,6 +63,10 @@ fn the_good_snapshot_outlasts_down_and_any_number_of_failed_ups() {
             .expect("it is listed");
 
         app.ctl("down --yes");
+        app.deploy(&file(GOOD, SIZED, ""));
+        assert!(app.said("stack rollback --yes --data app").contains("so all are removed"));
+
+        app.ctl("down --yes");
         for attempt in 0..4 {
             let job = format!(
                 "  step: {{image: busybox, command: [sh, -c, 'exit 1; {attempt}'], restart: 'no', deploy: {{mode: replicated-job, restart_policy: {{condition: none}}}}}}"
@@ -71,7 +75,7 @@ fn the_good_snapshot_outlasts_down_and_any_number_of_failed_ups() {
             app.refused("deploy --yes", "ctl volume snapshot ls");
         }
         let said = programs::said(&programs::output(&mut app.command("stack rollback --yes --data app")));
-        assert!(said.contains("returns to its data") && said.contains("so all are removed"), "{said}");
+        assert!(said.contains("returns to its data"), "{said}");
 
         app.ctl(&format!("volume restore {good}"));
         app.deploy(&file(GOOD, SIZED, ""));
