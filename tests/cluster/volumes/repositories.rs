@@ -287,12 +287,11 @@ fn a_full_store_and_a_damaged_repository_are_findings_whose_advice_works() {
 
         // Without room even for restic's lock, intact backups still pass their check.
         disk.fill(0);
+        // Writes fill whole pages, and so may leave a few of this small disk's blocks, which are enough for a lock.
+        let rest = "while fallocate -o $(stat -c %s filler) -l 1024 filler 2>/dev/null; do :; done";
+        programs::succeed(std::process::Command::new("sh").args(["-c", rest]).current_dir(&store));
         app.ctl("backup verify --volume app_data");
-        // A backup that the cluster has begun by itself may give room back after the disk was filled.
-        wait_for_text("restic has no room for its lock", "make room there", || {
-            disk.fill(0);
-            programs::said(&programs::output(&mut app.command("backup create --stack app")))
-        });
+        app.refused("backup create --stack app", "make room there");
         disk.free();
 
         let repository = store.join("app_data");
