@@ -17,7 +17,7 @@ use super::holder::too_small;
 use super::round::mark;
 use super::{ClusterVolumes, Fault, freeze, snapshot_name};
 
-/// Of the snapshots that a conversion takes to copy the live data.
+/// The label of the snapshots that a conversion takes to copy the live data.
 const LABEL: &str = "before-convert";
 
 /// Gives `target` the snapshots of `source` that users know, each as its difference from the one before.

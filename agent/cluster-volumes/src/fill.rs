@@ -199,7 +199,8 @@ impl ClusterVolumes {
             && let Ok(draft) = snapshots.draft_reflinks().await
         {
             let capture = Box::pin(draft.capture());
-            let instant = self.while_frozen(volume, Purpose::Clone, capture).await??;
+            let captured = self.while_frozen(volume, Purpose::Clone, capture).await?;
+            let instant = captured?;
             if shares_blocks {
                 return Ok(instant.commit(data).await?);
             }
@@ -211,7 +212,8 @@ impl ClusterVolumes {
             let mut mirror = Mirror::new(data.to_owned());
             mirror.pass(&live, live.clock_ms().await?, false).await?;
             let last_pass = Box::pin(mirror.pass(&live, 0, true));
-            Ok(self.while_frozen(volume, Purpose::Clone, last_pass).await??)
+            let copied = self.while_frozen(volume, Purpose::Clone, last_pass).await?;
+            Ok(copied?)
         };
         self.write_to_volume(target, needs_of_copy(&source.data), copy).await
     }

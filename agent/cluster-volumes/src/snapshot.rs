@@ -46,7 +46,8 @@ impl ClusterVolumes {
             capture.await?
         } else {
             let names: Vec<String> = volumes.iter().map(|stored| stored.config.name.clone()).collect();
-            self.while_frozen(&names, purpose, capture).await??
+            let captured = self.while_frozen(&names, purpose, capture).await?;
+            captured?
         };
 
         for snapshot in captured {

@@ -15,11 +15,11 @@ const HARMLESS: u32 = LAST | 0x1000 | 0x2000;
 /// A part of a file that is no hole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
-    /// Its first byte in the file.
+    /// Where the extent begins in the file.
     pub start: u64,
     /// The byte after its last one. The last block may reach past the end of the file.
     pub end: u64,
-    /// Its first byte on the disk; `None` if the file system cannot tell.
+    /// Where the extent begins on the disk; `None` if the file system cannot tell.
     pub address: Option<u64>,
 }
 

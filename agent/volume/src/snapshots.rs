@@ -17,7 +17,7 @@ use crate::{Error, tool};
 /// The live data and the snapshots of one volume.
 #[derive(Debug, Clone)]
 pub struct Snapshots {
-    /// It has `data` and `snapshots`.
+    /// The directory that holds `data` and `snapshots`.
     root: PathBuf,
     store: Store,
 }
@@ -78,7 +78,7 @@ impl Snapshots {
         Self { root: image.root(), store }
     }
 
-    /// Of the plain directory `data` in `dir`.
+    /// The snapshots of the plain directory `data` in `dir`.
     pub fn of_directory(dir: &Path) -> Self {
         Self { root: dir.to_owned(), store: Store::Directory }
     }

@@ -77,7 +77,7 @@ pub struct StackRules {
     pub is_first_start: bool,
     /// The deploy's snapshot that is to be taken again before the task starts; empty: none.
     pub renews_snapshot: String,
-    /// Its service is a job.
+    /// Whether the task's service is a job.
     pub is_job: bool,
 }
 

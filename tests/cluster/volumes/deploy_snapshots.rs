@@ -5,7 +5,7 @@ use itest::programs;
 use super::{App, TASK, on_nodes, on_xfs};
 
 const SIZED: &str = "{driver: cluster, driver_opts: {size: 512m}}";
-/// It writes a last row when it is told to stop.
+/// A program that writes a last row when it is told to stop.
 const GOOD: &str = "trap 'echo last >>/data/rows; exit' TERM; while :; do sleep 0.1; done";
 
 fn file(script: &str, volume: &str, more: &str) -> String {

@@ -73,7 +73,7 @@ impl Part {
     }
 }
 
-/// Of very many files, few change during a backup. Copying those is quicker than cloning all.
+/// Whether a snapshot is quick. With very many files, copying the few that change beats cloning all.
 async fn is_snapshot_quick(stored: &Stored) -> bool {
     if stored.snapshots().are_subvolumes() {
         return true;

@@ -66,7 +66,7 @@ impl Stored {
         self.config.driver.is_empty() && !self.config.options.contains_key("device")
     }
 
-    /// Its snapshots. Those of an image need it mounted.
+    /// The volume's snapshots. A volume in an image must be mounted to reach them.
     pub fn snapshots(&self) -> Snapshots {
         if self.is_image { Snapshots::of_image(&self.image) } else { Snapshots::of_directory(&self.dir) }
     }

@@ -128,7 +128,7 @@ impl Snapshots {
 
     /// Copies a snapshot to another volume of this host, which has `parent` too.
     pub async fn copy_to(&self, target: &Self, name: &str, parent: Option<&str>) -> Result<(), Error> {
-        if let (Store::Directory, Store::Directory) = (&self.store, &target.store) {
+        if matches!(self.store, Store::Directory) && matches!(target.store, Store::Directory) {
             return target.trees().adopt(name, self.read(name)?).await;
         }
 

@@ -72,7 +72,7 @@ pub(crate) struct Listed {
     pub(crate) entry: Entry,
     pub(crate) device: u64,
     pub(crate) inode: u64,
-    /// Its ctime.
+    /// When the file's inode last changed (ctime).
     pub(crate) changed: Time,
     pub(crate) links: u64,
     pub(crate) allocated_bytes: u64,

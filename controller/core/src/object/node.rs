@@ -84,7 +84,7 @@ pub struct NodeDescription {
     /// It cannot hold volumes with a size.
     #[serde(skip_serializing_if = "is_zero")]
     pub lacks_btrfs: bool,
-    /// It keeps volumes with a size on btrfs, where commits are slower.
+    /// The node keeps volumes with a size on btrfs, where commits are slower.
     #[serde(skip_serializing_if = "is_zero")]
     pub lacks_xfs: bool,
     /// Volumes cannot be moved or copied to or from it.

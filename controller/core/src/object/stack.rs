@@ -97,7 +97,7 @@ impl StackRevision {
     /// How the message of one that a user has cancelled begins.
     pub const CANCELLED_BY: &str = "cancelled by";
 
-    /// Its snapshot, if any volume has got that.
+    /// The snapshot before this revision, if any volume has got it.
     #[must_use]
     pub fn taken_snapshot(&self) -> Option<&DeploySnapshot> {
         self.snapshot.as_ref().filter(|snapshot| !snapshot.volumes.is_empty())

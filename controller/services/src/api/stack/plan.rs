@@ -46,7 +46,7 @@ pub(super) struct Plan {
     pub(super) pending: BTreeSet<String>,
     /// The volumes at risk that have got no snapshot, and why.
     pub(super) without_snapshot: BTreeMap<String, String>,
-    /// Of a rollback with data.
+    /// What a rollback with data restores.
     pub(super) restore: Option<Restore>,
     setup: Vec<Command>,
     new_ports: Vec<PublishedPort>,
